@@ -10,7 +10,7 @@ NESTED = {
     *("DiskInStatus", "SiteEstimateInStatus", "StartingTerms"),
     *("Approval", "ChoiceInStatus", "Condition", "DataWarningInStatus", "DurationInStatus", "InspectedDataset"),
     *("LabelCheckInStatus", "ModelInStatus", "RepeatedRound", "Requeued", "SiteInJob", "StudyApproval"),
-    "SiteOutlook",
+    *("Headline", "SiteOutlook"),
 }
 """The models within a spec or status that the operator reads without parsing them. Others stay plain dictionaries."""
 

@@ -60,6 +60,7 @@ _HUB: Gauges = {
         "1 if a higher value is better, -1 if a lower one is; absent if unknown",
         (*_JOB, "metric"),
     ),
+    "job_metric_name": ("1 for the name that states what a metric covers", (*_JOB, "metric", "name")),
     "job_site_metric": (
         "Mean over a site's validation cases, of the last model it evaluated",
         (*_JOB, "site", "metric"),
@@ -70,6 +71,10 @@ _HUB: Gauges = {
     ),
     "job_model_round": ("Round of the best checkpoint so far; of the last one if no metric selects", _JOB),
     "job_model_score": ("Score of that model", (*_JOB, "metric")),
+    "job_headline": (
+        "That model's main figure in the split validation, test or external; NaN if sites have withheld it",
+        (*_JOB, "split", "name"),
+    ),
     "job_model_has_site": ("1 if that model was made in a round with the site, 0 if not", (*_JOB, "site")),
     "job_planned_epsilon": (
         "ε of a training or held-out patient after all planned rounds; infinite without noise, NaN if it depends on "

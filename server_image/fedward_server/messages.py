@@ -333,6 +333,7 @@ def job_status(state: JobState, connections: Connections, now: float) -> pb.JobS
         evaluated_round=state.evaluated_round,
         thresholds=state.thresholds,
         best_score=state.best_score,
+        headlines=[pb.Headline(split=each.split, name=each.name, value=each.value) for each in state.headlines],
         is_sample=state.plan.compares_on_samples and state.tested is None and state.phase is not Phase.COMPLETED,
     )
     if state.recent_rounds:

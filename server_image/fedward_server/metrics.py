@@ -21,11 +21,12 @@ from fedward_protocol.plan import Plan
 from fedward_protocol.probes import LabelledRegistry
 from fedward_protocol.reasons import Reason
 from fedward_protocol.scores.known_metrics import direction_of
-from fedward_protocol.scores.presence import BY_PRESENCE, has_scores_by_presence, may_be_mixed
-from fedward_protocol.scores.shown_metrics import IN_A_SCRAPE, most_important
+from fedward_protocol.scores.presence import BY_PRESENCE
+from fedward_protocol.scores.shown_metrics import AUC_OF_RELEASED_CLASSES, IN_A_SCRAPE, most_important, true_name
 from fedward_server import events
 from fedward_server.connections import Connection, Connections
 from fedward_server.decide import round_counts_from
+from fedward_server.headlines import has_mixed_scores
 from fedward_server.messages import site_state
 from fedward_server.state import JobState, Phase
 
@@ -64,9 +65,15 @@ _GAUGES: dict[str, tuple[str, tuple[str, ...]]] = {
     ),
     "score_direction": ("1 if a higher score is better, -1 if a lower one is", ()),
     "metric_direction": (
-        "1 if a higher value of a metric is better, -1 if a lower one is; absent if unknown, and for a mixed Dice",
+        "1 if a higher value of a metric is better, -1 if a lower one is; absent if unknown",
         ("metric",),
     ),
+    "metric_name": ("1 for the name that states what a metric covers, such as mixed Dice", ("metric", "name")),
+    "headline": (
+        "The best model's main figure in the split validation, test or external; NaN if sites have withheld it",
+        ("split", "name"),
+    ),
+    "secure_aggregation": ("1 if the hub receives only the sum of the sites' updates, 0 if not", ()),
     "site_connected": ("1 while the site attends, 0 while it does not", _SITE),
     "site_external": ("1 for a site that only tests, and does not count towards the quorum; otherwise absent", _SITE),
     "site_state": ("1 for the state that the site is in; the others are absent", ("site", "state")),
@@ -153,6 +160,7 @@ def _job_samples(job: WatchedJob) -> Iterator[Sample]:
         yield "round_deadline_timestamp_seconds", (), counts_from + plan.rounds.deadline_s
     yield "updates_arrived", (), len(state.delivered)
     yield "quorum", (), plan.rounds.quorum
+    yield "secure_aggregation", (), plan.aggregation.is_secure
     yield from _score_samples(state)
     yield "score_direction", (), -1 if plan.evaluation.direction == "minimize" else 1
     if state.best_score is not None:
@@ -173,11 +181,11 @@ def _job_samples(job: WatchedJob) -> Iterator[Sample]:
 
 def _score_samples(state: JobState) -> Iterator[Sample]:
     plan = state.plan
-    has_mixed_scores = plan.model.is_built_in and has_scores_by_presence(plan.data.region_names)
+    for each in state.headlines:
+        yield "headline", (each.split, each.name), math.nan if each.value is None else each.value
     for metric, value in state.scores.items():
         yield "metric", (metric,), value
-        if has_mixed_scores and may_be_mixed(metric, state.scores):
-            continue
+        yield "metric_name", (metric, true_name(metric, state.scores, has_mixed_scores=has_mixed_scores(plan))), 1
         selects = metric == plan.evaluation.metric
         if direction := plan.evaluation.direction if selects else direction_of(metric, plan.data.regions or ()):
             yield "metric_direction", (metric,), -1 if direction == "minimize" else 1
@@ -230,7 +238,7 @@ def _site_samples(name: str, state: JobState) -> Iterator[Sample]:
         yield "site_skipped_cases", (name,), site.cases.skipped
     if site.metrics:
         yield "site_metric_round", (name,), site.evaluated_round
-    exported = site.metrics.keys() & {*state.metric_names, *BY_PRESENCE}
+    exported = site.metrics.keys() & {*state.metric_names, *BY_PRESENCE, AUC_OF_RELEASED_CLASSES}
     for metric in most_important(exported, state.plan.evaluation.metric, IN_A_SCRAPE // len(state.sites)):
         mean = site.metrics[metric]
         if mean.count:

@@ -12,6 +12,7 @@ from fedward_protocol.scores.estimates.thresholds import choose_thresholds
 from fedward_protocol.scores.marked_sizes import choose_smallest_sizes
 from fedward_protocol.scores.overall import WITHHELD, mean_over_cases
 from fedward_protocol.scores.presence import BY_PRESENCE, is_healthy
+from fedward_protocol.scores.shown_metrics import AUC_OF_RELEASED_CLASSES
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
@@ -38,6 +39,16 @@ def combine(reports: Sequence[Evaluated], names: Iterable[str]) -> dict[str, flo
         if len(means) > 1:
             scores.setdefault(name_of_mean(name), scores[name])
     return scores | _pooled_by_presence(reports) if scores else {}
+
+
+def mark_released_classes(scores: dict[str, float], reports: Iterable[Evaluated]) -> dict[str, float]:
+    """Add the pooled AUC under a second name if it lacks a class that a site has withheld beside its other ones."""
+    if AUC not in scores:
+        return scores
+    by_site = ([each == Histogram() for each in site.histograms.values()] for site in _summaries(list(reports)))
+    if any(any(withheld) and not all(withheld) for withheld in by_site):
+        return scores | {AUC_OF_RELEASED_CLASSES: scores[AUC]}
+    return scores
 
 
 def means_by_presence(report: Evaluated) -> dict[str, events.Mean]:

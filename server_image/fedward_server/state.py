@@ -19,6 +19,7 @@ from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
+from fedward_server.headlines import Headline
 from fedward_server.screening import Conduct
 from fedward_server.selection import Selection
 
@@ -259,6 +260,17 @@ class JobState:
     awaits_upgrade_since: float | None = None
     test_sum: TestSum = field(default_factory=TestSum)
     """Only if the plan sums the tests."""
+    tests: Mapping[str, bytes] = field(default_factory=dict)
+    """Each site's test, as a serialised `Evaluation`."""
+    best_validation: Headline | None = None
+    """None until the best model has been validated."""
+    pooled_tests: tuple[Headline, ...] = ()
+    """Only once the job has completed."""
+
+    @property
+    def headlines(self) -> tuple[Headline, ...]:
+        """The best model's main figure in each split that has been scored."""
+        return (self.best_validation, *self.pooled_tests) if self.best_validation else self.pooled_tests
 
     @property
     def best_sites(self) -> ModelSites:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import replace
 from typing import TypeVar
 
@@ -13,12 +13,22 @@ from fedward_protocol.members import Members
 from fedward_protocol.plan import Plan, first_names
 from fedward_protocol.reasons import Reason
 from fedward_protocol.scores.estimates.histograms import Histogram
+from fedward_protocol.scores.estimates.roc import auc_of_released_classes
 from fedward_protocol.scores.overall import WITHHELD, awaits_first_score, is_outdated
+from fedward_protocol.scores.shown_metrics import AUC_OF_RELEASED_CLASSES
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.splits import Split
 from fedward_protocol.wire import federation_pb2 as pb
-from fedward_server import events
-from fedward_server.scores import Evaluated, combine, has_score, means_by_presence, smallest_sizes, thresholds
+from fedward_server import events, headlines
+from fedward_server.scores import (
+    Evaluated,
+    combine,
+    has_score,
+    mark_released_classes,
+    means_by_presence,
+    smallest_sizes,
+    thresholds,
+)
 from fedward_server.screening import Conduct
 from fedward_server.selection import Attendance, Candidate, Selection
 from fedward_server.state import JobState, Masking, Part, Phase, Site, TestSum, TimedRound, TimedValidation
@@ -108,7 +118,8 @@ def apply(state: JobState, event: events.AnyEvent) -> JobState:  # noqa: C901 - 
         case events.JobCompleted():
             if state.tested is None:  # without a test, no ModelSelected has scored the last validation
                 state = _score_last(state)
-            return replace(state, phase=Phase.COMPLETED)
+            pooled_tests = tuple(headlines.of_tests(state.plan, state.tests, state.test_sum.total))
+            return replace(state, phase=Phase.COMPLETED, pooled_tests=pooled_tests)
         case events.TestReopened():
             return replace(state, phase=Phase.EVALUATING, opened_at=event.at, is_test_reopened=True)
         case events.JobFailed():
@@ -256,6 +267,7 @@ def _take_test(state: JobState, event: events.SiteTested) -> JobState:
     test = pb.Evaluation.FromString(event.evaluation)
     summaries = {event.site: test.summaries}
     state = replace(state, has_test_scores=state.has_test_scores or _has_scores(test))
+    state = replace(state, tests={**state.tests, event.site: event.evaluation})
     if state.plan.is_external(event.site):
         # An external site does not validate, so its test is its held-out score.
         state = replace(state, held_out={**state.held_out, **_held_out(state.plan, summaries)})
@@ -332,7 +344,7 @@ def _take_model(state: JobState, event: events.ModelMade) -> JobState:
     state = _with_selection(replace(state, latest=event.model, previous=state.latest), selection)
     state = replace(state, model_norm=event.norm, total_weight=event.total_weight, changes=event.changes)
     if selection.best is None and selection.chosen is not chosen_before:
-        state = replace(state, best_thresholds={}, held_out={})
+        state = replace(state, best_thresholds={}, best_validation=None, held_out={})
     if event.model.round == 0:
         return replace(state, initial=event.model)
 
@@ -435,7 +447,8 @@ def _restart_selection(state: JobState) -> JobState:
     That is so if a site has begun or ceased to send its scores, or if its validation cases have changed.
     """
     unselected = _with_selection(state, state.selection.without_scores(state.plan))
-    return replace(unselected, best_thresholds={}, held_out={}, scores={}, evaluated_round=None, validated_round=None)
+    unselected = replace(unselected, best_thresholds={}, best_validation=None, held_out={})
+    return replace(unselected, scores={}, evaluated_round=None, validated_round=None)
 
 
 def _judge_labels(state: JobState, summaries: Mapping[str, pb.Summaries]) -> JobState:
@@ -470,12 +483,12 @@ def _score(
         # An earlier model must not become final only because it has a score.
         state = _restart_selection(state)
     if _is_final_without_score(state.selection, model, is_last=is_last):
-        state = _with_thresholds(state, list(reports.values()))
+        state = _with_best_validation(state, reports, scores)
     if not scores:
         return state
     state = replace(state, validated_round=model.round)
     if _may_publish(state, model.round, reports, is_last=is_last):
-        state = replace(state, scores=scores, evaluated_round=model.round)
+        state = replace(state, scores=mark_released_classes(scores, reports.values()), evaluated_round=model.round)
 
     previous_best = state.selection.best
     selection = state.selection.with_validation(model, reports, state.plan, state.dismissed_sites)
@@ -483,7 +496,9 @@ def _score(
     best = selection.best
     if best is None or best is previous_best:
         return state
-    state = _with_thresholds(state, list(best.reports.values()))
+    if best.reports != reports:
+        scores = combine(list(best.reports.values()), state.metric_names)
+    state = _with_best_validation(state, best.reports, scores)
     return replace(state, held_out=_held_out(state.plan, _summaries_of(best.reports)))
 
 
@@ -497,9 +512,12 @@ def _is_final_without_score(selection: Selection, model: Candidate, *, is_last: 
     return is_last if selection.fallback is None else selection.fallback.round == model.round
 
 
-def _with_thresholds(state: JobState, validations: Sequence[Evaluated]) -> JobState:
+def _with_best_validation(state: JobState, reports: Mapping[str, Evaluated], scores: dict[str, float]) -> JobState:
+    """Store what follows from the best model's validation: its thresholds and its main figure."""
+    validations = list(reports.values())
     chosen = thresholds(validations) if state.plan.data.has_classes else smallest_sizes(validations)
-    return replace(state, best_thresholds=chosen)
+    headline = headlines.of_validation(state.plan, reports, scores)
+    return replace(state, best_thresholds=chosen, best_validation=headline)
 
 
 def _take_report(state: JobState, name: str, report: Evaluated, model_round: int) -> JobState:
@@ -516,6 +534,11 @@ def _take_report(state: JobState, name: str, report: Evaluated, model_round: int
             state = _restart_selection(state)
         metrics = {**means_by_presence(report), **report.metrics}
         state = _with_site(state, name, replace(state.sites[name], metrics=metrics, evaluated_round=model_round))
+    elif WITHHELD not in state.sites[name].metrics:
+        auc = auc_of_released_classes(Summaries.read(pb.Summaries.FromString(report.summaries)).histograms)
+        if auc is not None:
+            metrics = {AUC_OF_RELEASED_CLASSES: events.Mean(sum=auc, count=1)}
+            state = _with_site(state, name, replace(state.sites[name], metrics=metrics, evaluated_round=model_round))
     if has_score(report, state.plan.evaluation.metric):
         state = _with_site(state, name, replace(state.sites[name], scored_round=model_round))
     return state

@@ -207,13 +207,12 @@ def test_prometheus_discovers_every_component_by_its_annotations(trained, promet
     assert prometheus.query('ALERTS{alertname=~"Fedward.*",alertstate="firing"}') == []
 
 
-OF_SINGLE_UPDATES = {"Update length", "Update direction", "Unusual updates"}
+OF_SINGLE_UPDATES = {"Update length", "Update direction"}
 """Secure aggregation hides these from the hub."""
 NO_DATA = {
     "federation": {"Firing alerts"},
     # The job has no privacy filter, and no site a real GPU.
-    # Under minCases only a mixed Dice leaves, which is not used to rank sites.
-    "job": {"Privacy loss of whole datasets (ε)", "GPU utilisation", "Worst site", *OF_SINGLE_UPDATES},
+    "job": {"Privacy loss of whole datasets (ε)", "GPU utilisation", *OF_SINGLE_UPDATES},
     "site": {"GPU utilisation", "GPU memory", "Loss scale"},
 }
 ONLY_WHILE_IT_TRAINS = {"Throughput", "Training loss", "Waiting for data"}
@@ -233,6 +232,18 @@ def test_every_panel_of_a_dashboard_shows_data(trained, prometheus, dashboard):
                 shown[title] = series["metric"]
     without_data = {title for title, _ in panels} - shown.keys() - ONLY_WHILE_IT_TRAINS
     assert without_data == NO_DATA[dashboard], {title: shown.get(title) for title in NO_DATA[dashboard]}
+
+
+@pytest.mark.prometheus
+def test_the_dashboard_of_a_completed_job_shows_its_scores_and_its_pooled_test(trained, prometheus):
+    panels = dict(queries("job", job_namespace=RESEARCH, job_name=JOB, site=".*", metric="dice"))
+
+    def scores(title):
+        return [float(series["value"][1]) for series in prometheus.query(panels[title])]
+
+    for title in ("Best score", "Worst site", "Test score"):
+        # A negative value stands for the reason why there is no score.
+        wait_until(title, partial(scores, title), is_it=lambda shown: len(shown) == 1 and 0 < shown[0] <= 1)
 
 
 def test_mlflow_has_every_round_once_with_model_and_report_after_an_outage(trained, mlflow, tmp_path):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import subprocess
 from collections.abc import Iterator
+from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 
@@ -14,6 +15,7 @@ from prometheus_client.utils import floatToGoString
 from tests.monitoring.exporters import Hospital, Hub, Job
 from tests.monitoring.grafana import Dashboard
 from tests.monitoring.prometheus import CHARTS, PROMETHEUS, Prometheus, metrics_page
+from tests.monitoring.studies import CLASSIFIER, SEGMENTATION, TESTS, VALIDATIONS, Study
 from tests.unit.operator.site.conftest import VOLUME, stored
 from tests.unit.operator.site.observed_jobs import SEEN, status_of
 from tests.unit.server.metrics.simulated_job import release
@@ -89,6 +91,7 @@ class History:
         self._end()
         self._reuse_a_name()
         self._wait_for_people()
+        self._study_under_default_policies(folder)
 
     def open(self, dashboard: str, moment: str, **variables: str) -> Dashboard:
         return Dashboard(self.prometheus, dashboard, self.moments[moment], **variables)
@@ -136,7 +139,7 @@ class History:
         trainer = hospital.gateway.of(brain.plan.job)
         trainer.score = "dice"
         trainer.show_progress(progress)
-        trainer.show_evaluation({"dice": pb.MeanMetric(sum=8, count=10)})
+        trainer.show_evaluation(pb.Evaluation(metrics={"dice": pb.MeanMetric(sum=8, count=10)}))
         trainer.released.inc(2)
         hospital.gateway.filter_seconds.observe(0.2)
         self.classifier.start().train(*auc(0.7, 0.7, 0.7))  # the untrained model, which is never the best
@@ -190,6 +193,27 @@ class History:
         self._pods["slow-1"] = slow.metrics.registry
         self.hospital.set_status(**status_of(replace(SEEN, verdict=Pending("ApprovalPending", ""))))
         self._scrape("north is late")
+
+    def _study_under_default_policies(self, folder: Path) -> None:
+        del self._pods["slow-1"]
+        studies = {}
+        for name, validations in VALIDATIONS.items():
+            spec = SEGMENTATION if name.startswith("tumours") else CLASSIFIER
+            study = studies[name] = Study(self.hub, self.hospital, folder, name, **spec).start()
+            study.run_rounds(study.plan.rounds.count - 1, validations)
+            self._pods[name] = study.metrics.registry
+        with ExitStack() as streams:
+            for study in studies.values():
+                streams.enter_context(study.trainer.attending())
+            for moment in ("studies begin", "studies train"):
+                for study in studies.values():
+                    study.trainer.show_progress(pb.Progress(round=2, stage="train", loss=0.3))
+                self._scrape(moment)
+        for name, study in studies.items():
+            del self._pods[name]
+            study.run_rounds(1, VALIDATIONS[name])
+            study.finish(VALIDATIONS[name], TESTS[name], is_summed="clear" not in name)
+        self._scrape("studies ended")
 
     def _scrape(self, moment: str) -> None:
         """Scrape the pods for two minutes."""

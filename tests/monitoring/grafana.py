@@ -53,6 +53,12 @@ class Dashboard:
             return defaults["noValue"] if list(shown) == [defaults["noValue"]] else list(shown)
         return shown[""] if list(shown) == [""] else shown
 
+    def text_for_no_value(self, title: str) -> str:
+        return self.all_panels[title]["fieldConfig"]["defaults"]["noValue"]
+
+    def is_empty(self, title: str) -> bool:
+        return self[title] in ([], self.text_for_no_value(title))
+
     def query(self, target: Mapping[str, Any]) -> list[Series]:
         expression = fill(target["expr"], self._values)
         if target["instant"]:

@@ -5,23 +5,37 @@ from __future__ import annotations
 import math
 import time
 
+import numpy as np
 import pytest
 from hack.kube.waiting import wait_until
 from scipy.optimize import brentq
 from scipy.stats import norm
+from sklearn.metrics import roc_auc_score
 from tests.monitoring.alert_rules import RULES
 from tests.monitoring.grafana import Dashboard
 from tests.monitoring.prometheus import needs_prometheus
+from tests.monitoring.studies import TESTS, VALIDATIONS
 
 pytestmark = [pytest.mark.process, needs_prometheus]
 
 BRAIN = {"job_namespace": "research", "job_name": "brain"}
 CLASSIFIER = {"job_namespace": "clinic", "job_name": "brain"}
 NO_DATA = ("No data", "No data from an aggregator", [])
+RELEASED = "AUC of released classes"
 FAILED = ["Failed", "QuorumLost"]
 FOREIGN = "foreign code, which Fedward cannot check"
 NO_NOISE = ("not bounded", "no noise for each patient")
 WHOLE_DATA_SETS = "Privacy loss of whole datasets (ε)"
+
+
+def exact_auc(sites, classes=range(4)):
+    labels = np.concatenate([each.labels for each in sites])
+    probabilities = np.concatenate([each.probabilities for each in sites])
+    return np.mean([roc_auc_score(labels == number, probabilities[:, number]) for number in classes])
+
+
+def study(history, name, moment, dashboard="job"):
+    return history.open(dashboard, f"studies {moment}", job_namespace="studies", job_name=name)
 
 
 def gaussian_epsilon(mu, delta):
@@ -57,7 +71,7 @@ def test_a_firing_alert_is_shown_and_every_rule_can_be_evaluated(history):
 def test_without_metrics_no_panel_states_anything_about_the_present(history, dashboard):
     opened = history.open(dashboard, "nothing is scraped", **BRAIN if dashboard == "job" else {})
     instant = [title for title, panel in opened.all_panels.items() if panel["targets"][0]["instant"]]
-    stating = {title for title in instant if opened[title] not in NO_DATA}
+    stating = {title for title in instant if not opened.is_empty(title)}
     assert stating <= {"Refusals, last hour", WHOLE_DATA_SETS}, "these are about the past"
 
 
@@ -81,7 +95,7 @@ def test_the_best_model_lacks_the_site_whose_updates_were_refused(history, momen
 def test_a_queued_job_shows_its_place_and_no_score(history):
     job = history.open("job", "queued", **BRAIN)
     assert (job["State"], job["Queue"], job["Round"]) == (["WaitingForTurn"], 2, {"current": 0, "total": 3})
-    assert (job["Latest score"], job["Best score"]) == ("No data", "No data")
+    assert (job["Latest score"], *job["Best score"].values()) == ("No data", "none yet")
     assert [row["State"] for row in job["Sites"]] == ["Waiting"] * 3
     (at_site,) = history.open("site", "queued", **BRAIN)["Jobs"]
     assert (at_site["State"], at_site["Queue"]) == ("Waiting", 2)
@@ -91,9 +105,9 @@ def test_a_queued_job_shows_its_place_and_no_score(history):
 def test_a_job_that_trains_shows_the_same_after_restarts(history, moment):
     job = history.open("job", moment, **BRAIN)
     assert (job["State"], job["Queue"], job["Round"]) == (["Training"], "not queued", {"current": 3, "total": 3})
-    assert job["Latest score"] == job["Best score"] == {"dice": pytest.approx(0.8)}
+    assert job["Latest score"] == job["Best score"] == {"Dice": pytest.approx(0.8)}
     assert (job["Evaluated round"], job["Best round"]) == (1, 1)
-    assert job["Worst site"] == {"south": pytest.approx(0.7)}
+    assert job["Worst site"] == {"south Dice": pytest.approx(0.7)}
     assert job[WHOLE_DATA_SETS] == pytest.approx(dict.fromkeys(("east", "north", "south"), history.spent))
 
 
@@ -101,13 +115,13 @@ def test_a_job_that_trains_shows_the_same_after_restarts(history, moment):
 def test_a_completed_job_shows_the_final_scores_of_its_journal_although_they_were_never_scraped(history, moment):
     job, journal = history.open("job", moment, **BRAIN), history.brain.state
     assert (job["State"], job["Round"]) == (["Completed"], {"current": 3, "total": 3})
-    assert job["Latest score"]["dice"] == pytest.approx(journal.scores["dice"]) == 0.7
-    assert job["Best score"]["dice"] == pytest.approx(journal.best_score) == 0.85
+    assert job["Latest score"]["Dice"] == pytest.approx(journal.scores["dice"]) == 0.7
+    assert job["Best score"]["Dice"] == pytest.approx(journal.best_score) == 0.85
     assert (job["Evaluated round"], job["Best round"]) == (journal.evaluated_round, journal.best.round) == (3, 2)
-    assert job["Worst site"] == {"north": 0.5}
+    assert job["Worst site"] == {"north Dice": 0.5}
     assert {"site": "north", "dice": 0.5, "dice_present": 0.5, "dice_core": 0.25} in job["Score by site and class"]
     assert job["Refusals"] == job["Deadline in"] == "No data from an aggregator"
-    assert history.open("job", moment, **BRAIN, metric="hd95")["Worst site"] == {"north": 5}, "lower is better"
+    assert history.open("job", moment, **BRAIN, metric="hd95")["Worst site"] == {"north HD95": 5}, "lower is better"
 
 
 @pytest.mark.parametrize(("moment", "state"), [("training", ["Training"]), ("ended", FAILED), ("long ended", FAILED)])
@@ -115,14 +129,14 @@ def test_a_classifier_of_the_same_name_in_another_namespace_opens_on_its_own_met
     job = history.open("job", moment, **CLASSIFIER)
     assert job["State"] == state
     assert job.options["metric"][0] == "log_loss"
-    assert job["Latest score"] == {"log_loss": pytest.approx(0.4)}
-    assert job["Worst site"] == {"south": pytest.approx(0.7)}
+    assert job["Latest score"] == {"log loss": pytest.approx(0.4)}
+    assert job["Worst site"] == {"south log loss": pytest.approx(0.7)}
 
 
 def test_the_federation_lists_each_job_with_its_own_metric(history):
     federation = history.open("federation", "long ended")
     rows = {(row["Namespace"], row["Job"]): row for row in federation["Jobs"]}
-    assert [rows["research", "brain"][each] for each in ("State", "Metric", "Score")] == ["Completed", "dice", 0.7]
+    assert [rows["research", "brain"][each] for each in ("State", "Metric", "Score")] == ["Completed", "Dice", 0.7]
     assert (rows["clinic", "brain"]["State"], rows["private", "shared"]["Queue"]) == ("Failed", 3)
     assert (federation["Failed jobs"], federation["Active jobs"], federation["Sites offline"]) == (1, 7, 0)
     assert federation["Alerts"] == "No data", "the rules did not run then"
@@ -158,7 +172,8 @@ def test_a_job_does_not_show_the_results_of_an_earlier_one_of_its_name(history):
         for each in ("first", "second")
     )
     assert first[WHOLE_DATA_SETS]["north"] == 4.5
-    assert all(second[title] in NO_DATA for title in (WHOLE_DATA_SETS, "Latest score", "Best score", "Worst site"))
+    assert all(second.is_empty(title) for title in (WHOLE_DATA_SETS, "Latest score"))
+    assert [*second["Best score"].values(), *second["Worst site"].values()] == ["none yet"] * 2
 
 
 def test_a_budget_is_shown_before_anything_is_spent(history):
@@ -229,9 +244,80 @@ def test_a_job_shows_who_holds_it_up_and_when_it_will_end(history):
 def test_a_finished_job_opens_with_its_result(history, moment):
     job = history.open("job", moment, **BRAIN)
     assert (job["Time left"], job["Waiting for"]) == ("ended", ["no site"])
-    assert [job["Score over time"][each][-1] for each in ("mean of all cases", "best mean")] == [0.7, 0.85]
-    assert {title for title in job.panels if job[title] in NO_DATA} <= {"Training loss", "Slowest sites"}
+    assert [job["Score over time"][each][-1] for each in ("pooled Dice", "best mean")] == [0.7, 0.85]
+    assert {title for title in job.panels if job.is_empty(title)} <= {"Training loss", "Slowest sites"}
 
 
 def test_a_site_counts_the_jobs_that_await_approval(history):
     assert [history.open("site", moment)["Awaiting approval"] for moment in ("queued", "north is late")] == [0, 1]
+
+
+@pytest.mark.parametrize("moment", ["train", "ended"])
+@pytest.mark.parametrize("name", ["tumours", "skin"])
+@pytest.mark.parametrize("dashboard", ["federation", "job", "site"])
+def test_under_default_policies_each_panel_of_the_first_screen_has_data(history, dashboard, name, moment):
+    opened = study(history, name, moment, dashboard)
+    empty = {title for title, panel in opened.panels.items() if not any(map(opened.query, panel["targets"]))}
+    expected = {
+        # The alert rules run only now, and these trainers check no labels.
+        "federation": {"Alerts", "Firing alerts"} | ({"Progress"} if moment == "ended" else set()),
+        "job": {"Check of labels"} | ({"Slowest sites"} if moment == "ended" else set()),
+        "site": set(),
+    }
+    assert empty == expected[dashboard]
+    assert not any(opened.text_for_no_value(title) in NO_DATA for title in empty - {"Alerts"})
+
+
+@pytest.mark.parametrize("moment", ["train", "ended"])
+def test_under_default_policies_a_segmentation_shows_its_dice_as_mixed(history, moment):
+    job = study(history, "tumours", moment)
+    assert job["Worst site"] == {"south mixed Dice": pytest.approx(9 / 15)}
+    assert job["Best score"] == {"mixed Dice": pytest.approx(26 / 35)}
+    assert set(job["Score by site"]) == {f"{site} mixed Dice" for site in ("east", "north", "south")}
+
+
+@pytest.mark.parametrize("moment", ["train", "ended"])
+def test_a_classifier_with_a_rare_class_shows_the_auc_of_the_classes_that_leave(history, moment):
+    # The carcinomas stay too, or the total would show the few melanomas.
+    aucs = {site: exact_auc([scores], classes=(0, 1)) for site, scores in VALIDATIONS["skin"].items()}
+    job = study(history, "skin", moment)
+    assert {name: values[-1] for name, values in job["Score by site"].items()} == {
+        f"{site} {RELEASED}": pytest.approx(auc, abs=1e-3) for site, auc in aucs.items()
+    }
+    assert list(job["Worst site"]) == [f"south {RELEASED}"]
+    at_north = study(history, "skin", moment, "site")["Score"]["studies/skin auc_of_released_classes"]
+    assert at_north[-1] == pytest.approx(aucs["north"], abs=1e-3)
+    assert f"studies/skin {RELEASED}" in study(history, "skin", moment, "federation")["Scores"]
+
+
+def test_the_best_score_of_a_classifier_without_a_log_loss_is_its_auc(history):
+    auc = exact_auc(VALIDATIONS["skin"].values(), classes=(0, 1))
+    assert study(history, "skin", "ended")["Best score"] == {RELEASED: pytest.approx(auc, abs=0.02)}
+
+
+@pytest.mark.parametrize(
+    ("name", "shown"),
+    [
+        ("tumours", {"test Dice of drawn regions": pytest.approx(26 / 30)}),
+        ("tumours-clear", {"test mixed Dice": pytest.approx(26 / 35)}),
+        # The total has only ranges of probabilities.
+        ("skin", {"test AUC": pytest.approx(exact_auc(TESTS["skin"].values()), abs=0.01)}),
+        ("skin-clear", {"test lacks a site; see fedward report": "not shown"}),
+    ],
+)
+def test_the_pooled_test_outlasts_the_aggregator_and_is_never_partial(history, name, shown):
+    assert list(study(history, name, "train")["Test score"].values()) == ["none yet"]
+    assert study(history, name, "ended")["Test score"] == shown
+
+
+def test_a_job_whose_validations_all_stay_at_the_sites_says_so_and_still_has_its_test(history):
+    job = study(history, "skin-few", "ended")
+    assert list(job["Best score"].values()) == ["withheld"]
+    for title in ("Score over time", "Best score", "Worst site", "Score by site"):
+        assert "minCases" in str(job[title]), title
+    assert list(job["Test score"]) == ["test AUC"]
+
+
+@pytest.mark.parametrize("title", ["Update length", "Update direction", "Unusual updates"])
+def test_the_panels_on_single_updates_name_secure_aggregation(history, title):
+    assert "secure aggregation" in str(study(history, "tumours", "train")[title]).lower()

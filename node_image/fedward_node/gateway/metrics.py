@@ -18,6 +18,9 @@ from fedward_node.gateway.limits import egress
 from fedward_protocol.plan import MOST_METRICS, JobIdentity, first_names
 from fedward_protocol.probes import LabelledRegistry
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.scores.estimates.roc import auc_of_released_classes
+from fedward_protocol.scores.shown_metrics import AUC_OF_RELEASED_CLASSES
+from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.site_events import DatasetBudgets
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -82,7 +85,12 @@ class Metrics:
         self.progress = gauge("trainer_progress_ratio", "Part of the stage that is done", *JOB)
         self.loss = gauge("trainer_loss", "Training loss of the last step", *JOB)
         self.metric = gauge("trainer_metric", "Mean over the site's held-out cases", *JOB, "metric")
-        self.score = gauge("trainer_score", "The one of these by which the best model is chosen", *JOB, "metric")
+        self.score = gauge(
+            "trainer_score",
+            "The one of these that chooses the best model; with a withheld class, the AUC of the released ones",
+            *JOB,
+            "metric",
+        )
         self.speed = gauge("trainer_cases_per_second", "Training cases per second over the last minute", *JOB)
         self.data_wait = gauge(
             "trainer_data_wait_ratio", "Share of the last minute's training time spent waiting for data", *JOB
@@ -301,20 +309,23 @@ class JobMetrics:
             seconds *= 1 - data_wait_ratio
         self.of_gateway.stage_seconds.labels(*self._key, before).inc(seconds)
 
-    def show_evaluation(self, metrics: Mapping[str, pb.MeanMetric]) -> None:
+    def show_evaluation(self, sent: pb.Evaluation | pb.UpdateReport) -> None:
         """Publish the mean scores of an evaluation that is sent to the hub as Prometheus gauges.
 
         To limit the number of series, only the first `most_metrics` metric names that the job has used get one.
         """
-        if not metrics:
-            return
-        means = {name: mean.sum / mean.count for name, mean in metrics.items() if mean.count}
+        means = {name: mean.sum / mean.count for name, mean in sent.metrics.items() if mean.count}
+        if not sent.metrics:
+            auc = auc_of_released_classes(Summaries.read(sent.summaries).histograms)
+            if auc is None:
+                return
+            means = {AUC_OF_RELEASED_CLASSES: auc}
         self._metric_names = first_names(self._metric_names, means, self.most_metrics)
         for family in (self.of_gateway.metric, self.of_gateway.score):
             family.remove_by_labels(dict(zip(JOB, self._key, strict=True)))
         for name in self._metric_names & means.keys():
             self.of_gateway.metric.labels(*self._key, name).set(means[name])
-            if name == self.score:
+            if name in (self.score, AUC_OF_RELEASED_CLASSES):
                 self.of_gateway.score.labels(*self._key, name).set(means[name])
 
 

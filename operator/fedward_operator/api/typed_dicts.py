@@ -135,6 +135,13 @@ class DurationInStatusDict(TypedDict, total=False):
 
 
 @final
+class HeadlineDict(TypedDict, total=False):
+    split: str
+    name: str
+    value: float
+
+
+@final
 class LabelCheckInStatusDict(TypedDict, total=False):
     reason: str
     message: str
@@ -145,6 +152,7 @@ class ModelInStatusDict(TypedDict, total=False):
     round: int
     sha256: str
     score: float
+    headlines: list[HeadlineDict]
     thresholds: dict[str, float]
     sites: list[str]
     missingSites: list[str]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 from collections.abc import Iterator
 from functools import lru_cache
 from typing import NamedTuple
@@ -18,7 +19,7 @@ from fedward_operator.hub.planning import evaluation_of
 from fedward_operator.hub.status import inherited_task, with_inherited_task
 from fedward_protocol.label_check.verdicts import SUSPECT
 from fedward_protocol.scores.known_metrics import direction_of
-from fedward_protocol.scores.presence import may_be_mixed
+from fedward_protocol.scores.shown_metrics import true_name
 
 _MAX_METRICS = 6000
 """The most series of job and site scores in one scrape. Further scores are only in the jobs' status."""
@@ -62,7 +63,9 @@ class Results:
         if "score" in status:
             yield "job_score", (*key, selection.metric), status["score"]
         if "score" in status.get("model", {}):
-            yield "job_model_score", (*key, selection.metric), status["model"]["score"]
+            # model.auto may have chosen another metric than that of status.score, which follows the spec.
+            chosen = {choice["field"]: choice["value"] for choice in status.get("choices", ())}
+            yield "job_model_score", (*key, chosen.get("evaluation.metric", selection.metric)), status["model"]["score"]
         metrics = list(_metric_samples(key, status, selection))
         if len(metrics) <= self._room:  # all or none, or a dashboard could name the wrong site as the worst
             self._room -= len(metrics)
@@ -70,6 +73,8 @@ class Results:
 
 
 def _model_samples(key: tuple[str, str], model: ModelInStatusDict) -> Iterator[Sample]:
+    for each in model.get("headlines", ()):
+        yield "job_headline", (*key, each["split"], each.get("name", "")), each.get("value", math.nan)
     trained = model.get("sites", [])
     for site in (*trained, *model.get("missingSites", ())):
         yield "job_model_has_site", (*key, site), site in trained
@@ -84,8 +89,8 @@ def _label_samples(key: tuple[str, str], status: FederatedJobStatusDict) -> Iter
 def _metric_samples(key: tuple[str, str], status: FederatedJobStatusDict, selection: _Selection) -> Iterator[Sample]:
     for metric, value in status.get("metrics", {}).items():
         yield "job_metric", (*key, metric), value
-        if selection.segments and may_be_mixed(metric, status["metrics"]):
-            continue
+        name = true_name(metric, status["metrics"], has_mixed_scores=selection.segments)
+        yield "job_metric_name", (*key, metric, name), 1
         direction = selection.direction if metric == selection.metric else direction_of(metric, selection.regions)
         if direction:
             yield "job_metric_direction", (*key, metric), -1 if direction == "minimize" else 1

@@ -23,6 +23,7 @@ from fedward_operator.api.typed_dicts import (
     ChoiceInStatusDict,
     FederatedJobDict,
     FederatedJobStatusDict,
+    HeadlineDict,
     ModelInStatusDict,
     SiteInJobDict,
 )
@@ -243,6 +244,8 @@ def _model(progress: pb.JobStatus | None) -> ModelInStatusDict | None:
     shown: ModelInStatusDict = {"round": model.round, "sha256": model.digest.hex()}
     if progress.HasField("best_score") and math.isfinite(progress.best_score):
         shown["score"] = round(progress.best_score, 6)
+    if progress.headlines:
+        shown["headlines"] = [_headline(each) for each in progress.headlines]
     if progress.thresholds:
         shown["thresholds"] = dict(progress.thresholds)
     if progress.best_sites.trained:
@@ -252,6 +255,12 @@ def _model(progress: pb.JobStatus | None) -> ModelInStatusDict | None:
     if absent := [site for site, last_round in progress.best_sites.missing.items() if not last_round]:
         shown["absentSites"] = sorted(absent)
     return shown
+
+
+def _headline(reported: pb.Headline) -> HeadlineDict:
+    if not reported.HasField("value"):
+        return {"split": reported.split}
+    return {"split": reported.split, "name": reported.name, "value": round(reported.value, 6)}
 
 
 def invalid_status(job: FederatedJobDict, error: ValidationError, now: datetime) -> FederatedJobStatusDict:

@@ -115,7 +115,7 @@ def is_healthy(presence: Mapping[str, Moments]) -> bool:
 
 
 def may_be_mixed(metric: str, reported: Collection[str]) -> bool:
-    """Return whether false positives may be part of a built-in segmentation's metric, which then ranks no sites.
+    """Return whether false positives may be part of a built-in segmentation's metric, which is then called mixed.
 
     `reported` are the job's overall metrics, which include the false-positive rate if some case lacks a region.
     """

@@ -3279,6 +3279,7 @@ class JobStatus(_message.Message):
     CLOSED_ROUNDS_SECONDS_FIELD_NUMBER: _builtins.int
     ROUNDS_LEFT_SECONDS_FIELD_NUMBER: _builtins.int
     SCORING_LEFT_SECONDS_FIELD_NUMBER: _builtins.int
+    HEADLINES_FIELD_NUMBER: _builtins.int
     state: _builtins.str
     """Waiting, Training, Aggregating, Evaluating, Completed, Failed"""
     round: _builtins.int
@@ -3335,6 +3336,8 @@ class JobStatus(_message.Message):
     def thresholds(self) -> _containers.ScalarMap[_builtins.str, _builtins.float]:
         """by class, or each region's smallest size; from the best model's validation"""
 
+    @_builtins.property
+    def headlines(self) -> _containers.RepeatedCompositeFieldContainer[Global___Headline]: ...
     def __init__(
         self,
         *,
@@ -3365,10 +3368,11 @@ class JobStatus(_message.Message):
         closed_rounds_seconds: _builtins.float = ...,
         rounds_left_seconds: _builtins.float = ...,
         scoring_left_seconds: _builtins.float | None = ...,
+        headlines: _abc.Iterable[Global___Headline] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_best_score", b"_best_score", "_evaluated_round", b"_evaluated_round", "_scoring_left_seconds", b"_scoring_left_seconds", "best", b"best", "best_score", b"best_score", "best_sites", b"best_sites", "evaluated_round", b"evaluated_round", "excused", b"excused", "failure", b"failure", "latest", b"latest", "obstacle", b"obstacle", "scoring_left_seconds", b"scoring_left_seconds"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_best_score", b"_best_score", "_evaluated_round", b"_evaluated_round", "_scoring_left_seconds", b"_scoring_left_seconds", "arrived", b"arrived", "attempt", b"attempt", "best", b"best", "best_score", b"best_score", "best_sites", b"best_sites", "closed_rounds_seconds", b"closed_rounds_seconds", "ended_early", b"ended_early", "evaluated_round", b"evaluated_round", "excused", b"excused", "failure", b"failure", "is_sample", b"is_sample", "latest", b"latest", "metrics", b"metrics", "obstacle", b"obstacle", "quorum", b"quorum", "quorum_met", b"quorum_met", "round", b"round", "round_opened_at", b"round_opened_at", "round_seconds", b"round_seconds", "rounds", b"rounds", "rounds_left_seconds", b"rounds_left_seconds", "scoring_left_seconds", b"scoring_left_seconds", "sites", b"sites", "slowest_site", b"slowest_site", "state", b"state", "thresholds", b"thresholds", "updated_at", b"updated_at"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_best_score", b"_best_score", "_evaluated_round", b"_evaluated_round", "_scoring_left_seconds", b"_scoring_left_seconds", "arrived", b"arrived", "attempt", b"attempt", "best", b"best", "best_score", b"best_score", "best_sites", b"best_sites", "closed_rounds_seconds", b"closed_rounds_seconds", "ended_early", b"ended_early", "evaluated_round", b"evaluated_round", "excused", b"excused", "failure", b"failure", "headlines", b"headlines", "is_sample", b"is_sample", "latest", b"latest", "metrics", b"metrics", "obstacle", b"obstacle", "quorum", b"quorum", "quorum_met", b"quorum_met", "round", b"round", "round_opened_at", b"round_opened_at", "round_seconds", b"round_seconds", "rounds", b"rounds", "rounds_left_seconds", b"rounds_left_seconds", "scoring_left_seconds", b"scoring_left_seconds", "sites", b"sites", "slowest_site", b"slowest_site", "state", b"state", "thresholds", b"thresholds", "updated_at", b"updated_at"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__best_score: _TypeAlias = _typing.Literal["best_score"]  # noqa: Y015
     _WhichOneofArgType__best_score: _TypeAlias = _typing.Literal["_best_score", b"_best_score"]  # noqa: Y015
@@ -3384,6 +3388,38 @@ class JobStatus(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__scoring_left_seconds) -> _WhichOneofReturnType__scoring_left_seconds | None: ...
 
 Global___JobStatus: _TypeAlias = JobStatus  # noqa: Y015
+
+@_typing.final
+class Headline(_message.Message):
+    """The best model's main figure in one split."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SPLIT_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    VALUE_FIELD_NUMBER: _builtins.int
+    split: _builtins.str
+    """"validation", "test" or "external" """
+    name: _builtins.str
+    """states what it covers, as in "log loss at 2 of 3 sites" """
+    value: _builtins.float
+    """unset if sites have withheld it"""
+    def __init__(
+        self,
+        *,
+        split: _builtins.str = ...,
+        name: _builtins.str = ...,
+        value: _builtins.float | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_value", b"_value", "value", b"value"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_value", b"_value", "name", b"name", "split", b"split", "value", b"value"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__value: _TypeAlias = _typing.Literal["value"]  # noqa: Y015
+    _WhichOneofArgType__value: _TypeAlias = _typing.Literal["_value", b"_value"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__value) -> _WhichOneofReturnType__value | None: ...
+
+Global___Headline: _TypeAlias = Headline  # noqa: Y015
 
 @_typing.final
 class SiteStatus(_message.Message):

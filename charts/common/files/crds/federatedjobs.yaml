@@ -1687,6 +1687,27 @@ spec:
                   score:
                     type: number
                     description: Its evaluation.metric over the sites that validated it
+                  headlines:
+                    type: array
+                    description: Its validation score and, once the job has completed, its pooled tests
+                    maxItems: 3
+                    items:
+                      type: object
+                      description: A model's main figure in one split.
+                      required:
+                      - split
+                      properties:
+                        split:
+                          type: string
+                          description: validation, test or external
+                          maxLength: 16
+                        name:
+                          type: string
+                          description: What it is, for example log loss at 2 of 3 sites
+                          maxLength: 128
+                        value:
+                          type: number
+                          description: Left out if sites have withheld it
                   thresholds:
                     type: object
                     description: The probability from which a classifier predicts each class, or a segmentation's smallest

@@ -278,7 +278,7 @@ class Outgoing:
         )
         self._metrics.evaluations.inc()
         if not evaluation.test:
-            self._metrics.show_evaluation(evaluation.metrics)
+            self._metrics.show_evaluation(evaluation)
         return pb.SiteMessage(evaluation=evaluation)
 
     async def _add_exact_subgroups(self, evaluation: pb.Evaluation, cases: pb.SingleCases, min_count: int) -> None:

@@ -389,7 +389,7 @@ class Submissions:
         metrics.released.inc()
         # After a restart, an update may precede the hello.
         metrics.most_metrics = submission.plan.evaluation.most_metrics
-        metrics.show_evaluation(header.report.metrics)
+        metrics.show_evaluation(header.report)
 
         call = submitter(submission.channel)()
         try:

@@ -46,12 +46,23 @@ class SiteInJob(Resource):
     label_check: LabelCheckInStatus | None = Field(None, description="Verdict on the labels of the site")
 
 
+class Headline(Resource):
+    """A model's main figure in one split."""
+
+    split: str = Field(max_length=16, description="validation, test or external")
+    name: str | None = Field(None, max_length=128, description="What it is, for example log loss at 2 of 3 sites")
+    value: float | None = Field(None, description="Left out if sites have withheld it")
+
+
 class ModelInStatus(Resource):
     """A global model."""
 
     round: int = Field(ge=0, description="Round that produced it")
     sha256: Sha256 = Field(description="SHA-256 of its safetensors file")
     score: float | None = Field(None, description="Its evaluation.metric over the sites that validated it")
+    headlines: tuple[Headline, ...] | None = Field(
+        None, max_length=3, description="Its validation score and, once the job has completed, its pooled tests"
+    )
     thresholds: dict[str, float] | None = Field(
         None,
         max_length=256,

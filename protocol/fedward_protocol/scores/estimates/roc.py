@@ -54,6 +54,15 @@ def pooled_auc(sites: Iterable[Mapping[str, Histogram]]) -> float | None:
     return fmean(values) if values else None
 
 
+def auc_of_released_classes(histograms: Mapping[str, Histogram]) -> float | None:
+    """Return a site's mean AUC over its released classes; None unless it has withheld some and released others.
+
+    Such a site sends no means, because they would include the withheld classes.
+    """
+    aucs = [each.auc for each in histograms.values() if each.auc is not None]
+    return fmean(aucs) if aucs and Histogram() in histograms.values() else None
+
+
 def per_class(sites: Iterable[Mapping[str, Histogram]]) -> dict[str, list[Histogram]]:
     """Collect the sites' histograms of each class."""
     classes: dict[str, list[Histogram]] = {}

@@ -92,7 +92,7 @@ def test_the_number_of_a_trainers_metrics_is_limited():
     shown = set()
     for number in range(3 * MOST_METRICS):
         evaluation = {f"m{number}": pb.MeanMetric(sum=1, count=2), "dice": pb.MeanMetric(sum=number, count=2)}
-        metrics.of(JOB).show_evaluation(evaluation)
+        metrics.of(JOB).show_evaluation(pb.Evaluation(metrics=evaluation))
         shown |= {sample.labels["metric"] for family in metrics.metric.collect() for sample in family.samples}
     assert shown == {"dice", *(f"m{number}" for number in range(MOST_METRICS - 1))}
 

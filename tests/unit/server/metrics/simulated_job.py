@@ -79,7 +79,7 @@ class SimulatedJob:
     def families(self):
         return {family.name: family for family in text_string_to_metric_families(self.page())}
 
-    def sample(self, name, **labels):
+    def sample(self, name, /, **labels):
         return self.metrics.registry.get_sample_value(f"fedward_aggregator_{name}", OWNER | labels)
 
 

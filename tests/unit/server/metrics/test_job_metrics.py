@@ -65,8 +65,8 @@ def test_the_best_score_uses_the_jobs_metric_and_never_gets_worse():
     assert len(job.families()["fedward_aggregator_best_score"].samples) == 1
 
 
-@pytest.mark.parametrize(("marked", "direction"), [((), 1), ((1, 0), None)])
-def test_sites_with_healthy_patients_are_ranked_only_by_the_dice_of_the_ill(marked, direction):
+@pytest.mark.parametrize(("marked", "name"), [((), "Dice"), ((1, 0), "mixed Dice")])
+def test_the_dice_of_a_job_with_healthy_patients_is_named_mixed(marked, name):
     job = SimulatedJob(sites=("east",), regions={"tumour": ("tumour",)}).start()
     sums = {"dice_present": summarise([0.8, 1.0]), "false_alarms": summarise(marked)}
     summaries = Summaries(presence={name: each for name, each in sums.items() if each.cases}).message()
@@ -78,7 +78,7 @@ def test_sites_with_healthy_patients_are_ranked_only_by_the_dice_of_the_ill(mark
     assert job.sample("site_metric", site="east", metric="dice_present") == pytest.approx(0.9)
     assert job.sample("metric", metric="false_alarms") == (0.5 if marked else None)
     assert job.sample("metric_direction", metric="dice_present") == 1
-    assert job.sample("metric_direction", metric="dice") == direction
+    assert job.sample("metric_name", metric="dice", name=name) == 1
 
 
 def test_each_known_metric_has_its_own_direction():
