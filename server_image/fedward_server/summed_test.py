@@ -66,7 +66,7 @@ def open_sum(state: JobState, now: float) -> events.TestSumEnded:
     try:
         opened = Total(vectors, summing.posts_of(Step.REVEAL), len(summing.members))
         total = layout.decode(opened.read(0, layout.nbytes // WORD.itemsize, WORD), state.thresholds)
-    except ValueError as error:
+    except (ValueError, ArithmeticError) as error:
         return events.TestSumEnded(at=now, released=released, why=f"a site has sent wrong numbers: {error}")
     total.MergeFrom(pb.TestTotal(members=summing.members, model_digest=state.best.digest, round=state.round))
     return events.TestSumEnded(at=now, released=released, total=total.SerializeToString(deterministic=True))

@@ -217,10 +217,11 @@ class Site:
     metrics: Metrics | None = None
     server: object = None
     channels: list = field(default_factory=list)
+    name: str = SITE
 
     async def start(self):
         self.certify()
-        self.metrics = Metrics(SITE)
+        self.metrics = Metrics(self.name)
         certificates = CertificateFolder(self.folder / "tls")
         self.gateway = Gateway(
             self.folder / "gateway", self.audit.append, certificates, self.operator.public_key(), self.metrics
@@ -231,8 +232,8 @@ class Site:
 
     def certify(self, lifetime=DAY):
         """Write a new certificate to the gateway's folder, and return it."""
-        identity = Identity(FEDERATION, "site", SITE)
-        issued = self.authority.issue(identity, [gateway_name(SITE, FEDERATION)], datetime.now(UTC), lifetime)
+        identity = Identity(FEDERATION, "site", self.name)
+        issued = self.authority.issue(identity, [gateway_name(self.name, FEDERATION)], datetime.now(UTC), lifetime)
         issued.write(self.folder / "tls")
         return issued
 
@@ -246,7 +247,7 @@ class Site:
     async def record_policy(self, *datasets, **privacy):
         """Send the gateway a policy with these datasets and privacy settings, as the site's operator does."""
         offered = [{"volume": {"hostPath": {"path": "/data"}}} | each for each in datasets or [{"name": "brats"}]]
-        view = PolicyView(SITE, "uid", 1, {"datasets": offered, "privacy": privacy}, {})
+        view = PolicyView(self.name, "uid", 1, {"datasets": offered, "privacy": privacy}, {})
         await self.stub().Record(
             SiteEvent(id="0" * 64, event="policy", facts=policy_facts([view], [])).sign(self.operator)
         )
@@ -271,7 +272,7 @@ class Site:
             "federation": FEDERATION,
             "job": self.plan.job,
             "attempt": 1,
-            "site": SITE,
+            "site": self.name,
             "dataset": "brats",
             "plan_digest": self.plan.digest().hex(),
             "aggregator": f"127.0.0.1:{self.hub.port}",
@@ -290,13 +291,13 @@ class Site:
 
     def value(self, name, **labels):
         """Return a metric; None if there is none."""
-        return self.metrics.registry.get_sample_value(f"fedward_{name}", {"site": SITE, **labels})
+        return self.metrics.registry.get_sample_value(f"fedward_{name}", {"site": self.name, **labels})
 
     def envelope(self, **changes):
         return job_token.sign(self.token(**changes), self.operator)
 
     def channel(self):
-        options = (*rpc.CHANNEL_OPTIONS, ("grpc.ssl_target_name_override", gateway_name(SITE, FEDERATION)))
+        options = (*rpc.CHANNEL_OPTIONS, ("grpc.ssl_target_name_override", gateway_name(self.name, FEDERATION)))
         credentials = rpc.channel_credentials(self.authority.ca_pem)
         channel = secure_channel(f"127.0.0.1:{self.port}", credentials, options=options)
         self.channels.append(channel)
@@ -311,7 +312,7 @@ class Site:
     def hello(self, **changes):
         facts = {
             "job": pb.JobRef(uid=self.plan.job.uid, attempt=1),
-            "site": SITE,
+            "site": self.name,
             "versions": pb.VersionRange(lowest=1, highest=1),
             "software": SOFTWARE,
             "training_cases": 20,

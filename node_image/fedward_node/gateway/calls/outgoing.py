@@ -256,7 +256,8 @@ class Outgoing:
 
     async def answer_for_test(self, step: pb.SumStep) -> pb.SiteMessage:
         """Return the answer to a step of the sum of the tests, once the trainer has sent its test."""
-        if step.step in (pb.SumStep.READY, pb.SumStep.KEYS, pb.SumStep.RELEASE):
+        # A new session leaves a sum that has begun without waiting for its test. Each step notices an opt-out.
+        if self._test.summed.is_held or step.step in (pb.SumStep.READY, pb.SumStep.KEYS, pb.SumStep.RELEASE):
             held = await self._test.held()
             if step.step == pb.SumStep.RELEASE:
                 test, facts = self._test.release(held.received, held.clear)

@@ -72,6 +72,10 @@ class SummedTest:
         self._is_held = asyncio.Event()
         self._sum: _Sum | None = None
 
+    @property
+    def is_held(self) -> bool:
+        return self._is_held.is_set()
+
     def hold(self, test: HeldTest) -> None:
         """Keep a test until the hub asks for it."""
         self._held = test

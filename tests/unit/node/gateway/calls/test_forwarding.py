@@ -46,6 +46,7 @@ NOT_TO_THE_HUB = {
     "SiteMessage.cases_chunk": "It holds the scores of single cases.",
     "UpdatePart.cases_chunk": "It holds the scores of single cases.",
     "Summaries.cases": "It holds the scores of single cases.",
+    "Summaries.small_gains": "They describe a small group, and leave only inside the sum of the tests.",
     "Summaries.group_sizes": "It counts small groups, so that the gateway can apply minCases.",
     "LabelCheck.cause_patients": "It counts a small group, so that the gateway can apply minCases.",
     "Estimate.patients": "It counts a small group, so that the gateway can apply minCases.",
@@ -58,6 +59,9 @@ NOT_TO_THE_HUB = {
 REPLACED_FOR_THE_HUB = {
     "Summaries.validation_revision": "The gateway counts the changes of the job's cohort.",
     "SiteMessage.sum": "The gateway masks the updates.",
+    "Evaluation.is_summed": "Only the gateway has the record of how a test has left.",
+    "Evaluation.main_scores": "The gateway computes them from the test's summaries.",
+    "Evaluation.patients": "The gateway takes them from the hello and the job's cohort.",
     "Chunk.digest": "Only the gateway has the digest of a masked update.",
     "UpdateHeader.release": "It describes what the gateway has done to the update.",
     "FetchModelRequest.header_only": "Only the gateway asks for a header, to check the size of an update.",
@@ -118,7 +122,8 @@ def example_of(field):
     if element.message_type is not None:
         value = {each.name: example_of(each) for each in element.message_type.fields}
     if is_map(field):
-        return {"malignant": value}
+        key = field.message_type.fields_by_name["key"]
+        return {EXAMPLES.get(key.type, 1): value}
     return [value] if field.is_repeated else value
 
 
@@ -265,6 +270,7 @@ async def through_tests(site):
     grades = fedward.classification([[0.6, 0.3, 0.1]] * 3, [0, 1, 2], cases=range(3), patients=range(3))
     sent = trainers_evaluation(site, fedward.Scores(replace(grades.single, thresholds={"0": None})), test=True)
     sent.summaries.gains["accuracy"].CopyFrom(filled(pb.Moments()))
+    sent.summaries.small_gains["auc"].CopyFrom(filled(pb.Moments()))
     sent.summaries.label_check.CopyFrom(filled(pb.LabelCheck(cause="LabelsSwapped")))
     yield await released(site, sent)
 
@@ -285,6 +291,7 @@ async def test_each_field_that_a_trainer_can_send_reaches_the_hub_unless_it_is_l
     for kind in (pb.SiteMessage, pb.FetchModelRequest, pb.UpdatePart):
         assert declared_fields(kind.DESCRIPTOR, without=NOT_TO_THE_HUB | REPLACED_FOR_THE_HUB) - arrived == set()
     assert arrived & NOT_TO_THE_HUB.keys() == set()
+    assert arrived & {"Evaluation.is_summed", "Evaluation.main_scores", "Evaluation.patients"} == set()
 
 
 def test_the_listed_fields_exist_and_agree_with_the_rules_of_disclosure():

@@ -32,7 +32,9 @@ COVERED_AS_A_WHOLE = {
         "presence",
         "validation_revision",
         "marked_sizes",
+        "small_gains",
     },
+    "MainScore": {"metric", "label", "is_gain", "value", "low", "high"},
     "MarkedSizes": {"histogram", "smallest", "unmarked_positive", "unmarked_negative"},
     # This never leaves; see tests/attacks/test_false_alarms.py.
     "GroupSize": {"patients", "beyond_regions", "smallest_difference", "unscored_cases", "unscored_patients"},
@@ -114,6 +116,8 @@ async def test_the_audit_log_has_the_facts_that_the_rules_promise(site, hub, mak
         "lesion_definition",
         "presence",
         "validation_revision",
+        "is_summed",
+        "main_scores",
     }  # recorded if there are any
     for rule in RULES.values():
         if isinstance(rule, Audited) and rule.event != "ready":  # test_masked_rounds.py has that event
