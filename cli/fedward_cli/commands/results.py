@@ -119,6 +119,8 @@ def _compare(jobs: list[str], out: Path | None, namespace: str | None) -> None:
             typer.echo(f"{table}\n")
     for split in comparison.paired():
         typer.echo(f"{split.heading}, paired\n{split.overall}\n{split.caution}".rstrip() + "\n")
+    for title, table in comparison.screening():
+        typer.echo(f"{title}\n{table}\n")
     for note in comparison.notes():
         typer.echo(note)
     typer.echo(f"report: {page}" if page else "Add --out DIR for a page and a CSV table with each site and label.")

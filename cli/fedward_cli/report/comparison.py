@@ -22,6 +22,7 @@ from fedward_cli.report.evaluated import evaluated_datasets, evaluated_model
 from fedward_cli.report.findings import findings_of
 from fedward_cli.report.joined_folds import ALL_FOLDS, JoinedFolds
 from fedward_cli.report.page_files import write_page
+from fedward_cli.report.paired.common_cases import SCREENING_NOTE, on_common_cases, screening_tables
 from fedward_cli.report.paired.continued import have_common_origin
 from fedward_cli.report.paired.partition import NoPartitionError, Partition
 from fedward_cli.report.paired.scores import PairedScores, Trained
@@ -34,6 +35,9 @@ from fedward_protocol.plan.effects import SplitEffect, fields_where
 from fedward_protocol.scores.clinical import OF_LESIONS
 from fedward_protocol.text import listed
 
+_FROM_CASES = (
+    "The scores are computed from the runs' local files without minCases, so they can differ from a run's own report."
+)
 _MAX_SETTING_LENGTH = 48
 _SPLIT_SEED = "data.splitSeed"
 _OF_TRAINING = ("ancestors", "rounds.", "aggregation.", "model.initial", "training.initial")
@@ -44,6 +48,8 @@ _SPLIT_SETTINGS = fields_where(lambda effect: effect.split in (SplitEffect.TEST,
 
 class RunComparison:
     """A comparison of the scores, costs and settings of the runs in several folders.
+
+    If the runs can be paired, every table, chart and file has only the cases that all of them have scored.
 
     Attributes:
         folds: The joined scores, if the runs are all folds of one cross-validation.
@@ -64,10 +70,13 @@ class RunComparison:
         self._runs = [Trained(path, read_result(path), name) for name, path in zip(self.names, paths, strict=True)]
         self.results = [run.result for run in self._runs]
         self.are_evaluations = all(result.only_tests for result in self.results)
-        self._boards = [{each.split: each for each in scoreboard(result)} for result in self.results]
         self._findings = list(map(findings_of, self._runs))
         self._settings = list(map(settings_of, self._runs))
         self._paired = PairedScores(self._runs, self.names[0])
+        self._is_paired = self._can_be_paired()
+        self._scored = [on_common_cases(self._paired, run) for run in self._runs] if self._is_paired else self.results
+        self._boards = [{each.split: each for each in scoreboard(result)} for result in self._scored]
+        self._subject = "evaluation" if self.are_evaluations else "training"
         self.folds: JoinedFolds | None = None
         self._why_not_joined = ""
         if len({each[_FOLD] for each in self._settings if _FOLD in each}) > 1:
@@ -76,21 +85,36 @@ class RunComparison:
             except NoPartitionError as error:
                 self._why_not_joined = printable(f"warning: The folds are not joined: {error}.")
 
+    def _can_be_paired(self) -> bool:
+        """Return whether all are local runs that have scored the same cases.
+
+        A run is also paired with given masks, and with its continuations after patients have left or joined, on the
+        cases that all have scored.
+        """
+        if not self._paired.is_complete:
+            return False
+        has_masks = any(result.scored_masks for result in self.results)
+        return self._paired.has_same_cases or has_masks or have_common_origin(self._paired.runs)
+
     def scores_by_run(self) -> dict[str, Sequence[Score]]:
         """Return all scores by the name of their run, followed by those of the joined folds."""
-        scores: dict[str, Sequence[Score]] = dict(zip(self.names, map(scores_of, self.results), strict=True))
+        scores: dict[str, Sequence[Score]] = dict(zip(self.names, map(scores_of, self._scored), strict=True))
         if self.folds:
             scores[ALL_FOLDS] = self.folds.scores
         return scores
 
     def paired(self) -> list[SplitTables]:
-        """Return each run's difference from the first, if all are local runs that have scored the same cases.
+        """Return each run's difference from the first, if the runs can be paired."""
+        return list(tables_of(self._paired.shown, self._paired.counted, self._subject)) if self._is_paired else []
 
-        A run and its continuations are also paired if patients have left or joined, on the cases that all have scored.
-        """
-        is_paired = self._paired.is_complete and (self._paired.has_same_cases or have_common_origin(self._paired.runs))
-        subject = "evaluation" if self.are_evaluations else "training"
-        return list(tables_of(self._paired.shown, self._paired.counted, subject)) if is_paired else []
+    def screening(self) -> list[tuple[str, Table]]:
+        """Return how well paired segmentations separate the ill from the healthy, with a title for each split."""
+        results = dict(zip(self.names, self._scored, strict=True)) if self._is_paired else {}
+        return [
+            (f"{self._term(split).capitalize()}: screening", table)
+            for split in SPLITS
+            for table in screening_tables(results, split, self._subject)
+        ]
 
     def scores(self) -> Table:
         """Return a table of the overall scores, with a column for each run and a row for each split and metric.
@@ -135,20 +159,22 @@ class RunComparison:
 
     def notes(self) -> Iterator[str]:
         """Yield the caveats for comparing the runs, such as different test patients, and each run's own findings."""
-        is_paired = bool(self.paired())
         if self._common_labels is not None:
             common = listed(map(self.results[0].label_name, self._common_labels)) or "none"
             yield f"The runs predict different labels, so they are compared only on the common ones: {common}."
+        if self.screening():
+            yield SCREENING_NOTE
         if self._why_not_joined:
             yield self._why_not_joined
         if self.folds:
             yield from self.folds.notes()
-        elif is_paired:
+        elif self._is_paired:
             yield from self._changes_of_test()
         else:
             yield from self._other_patients()
         yield from self._findings_of_runs()
-        if is_paired:
+        if self._is_paired:
+            yield _FROM_CASES
             yield from notes_on(self._paired)
             yield INTERVALS
         elif not self.folds:
@@ -165,7 +191,7 @@ class RunComparison:
 
     def _changes_of_test(self) -> Iterator[str]:
         if not self._paired.has_same_cases:
-            yield "The runs were scored on different cases. Compare the paired scores, which use only the shared cases."
+            yield "The runs were scored on different cases, so all scores here use only the shared ones."
         if changed := self._paired.changed_cases:
             yield (
                 f"warning: The data of {wording.plural(changed, 'test case')} have changed between the runs, so the "
@@ -214,7 +240,11 @@ class RunComparison:
         return {run: board[split] for run, board in enumerate(self._boards) if split in board}
 
     def _term(self, split: Split) -> str:
-        return " or ".join(sorted({scores.term for scores in self._having(split).values()}))
+        having = self._having(split)
+        of_models = [scores for run, scores in having.items() if not self.results[run].scored_masks]
+        if not self._is_paired or not of_models:
+            of_models = list(having.values())
+        return " or ".join(sorted({scores.term for scores in of_models}))
 
     def _details(self, split: Split, label: str) -> dict[str, object]:
         """Return the tables and the forest plot that compare the runs on one split, overall, by site and by label.

@@ -12,11 +12,12 @@ from fedward_cli.folders.run import Folder
 from fedward_cli.folders.trained_model import data_folders_of
 from fedward_cli.local.compare.run_warnings import warnings_of_runs
 from fedward_cli.local.compare.variants import FEDERATED
-from fedward_cli.records import REPORT, SPLITS, read_data_check
+from fedward_cli.records import REPORT, SPLITS, Split, read_data_check
 from fedward_cli.report.comparison import differing_settings
 from fedward_cli.report.csv_files import write_csv, write_scores_by_run
 from fedward_cli.report.joined_folds import JoinedFolds
 from fedward_cli.report.page_files import write_page
+from fedward_cli.report.paired.common_cases import SCREENING_NOTE, on_common_cases, screening_tables
 from fedward_cli.report.paired.partition import NoPartitionError, Partition
 from fedward_cli.report.paired.scores import PairedScores, Trained, training_name
 from fedward_cli.report.paired.tables import INTERVALS, notes_on, tables_of, write_scores
@@ -76,6 +77,8 @@ def write_comparison(
     write_csv(out / f"{_CURVES}.csv", header, (point[: len(header)] for point in points))
     joined = dict(_joined_folds(paired)) if paired.folds else {}
     _write_folds(out / "folds.csv", joined)
+    screenings = _screenings(paired)
+    notes = [*changes, INTERVALS, *notes_on(paired), *([SCREENING_NOTE] if any(screenings.values()) else [])]
     write_page(
         out / PAGE,
         "paired.html",
@@ -87,10 +90,24 @@ def write_comparison(
         failures=failures,
         classes=_classes(out, paired, joined),
         warnings=[*paired.warnings, *(warnings_of_runs(paired.trainings) if warnings is None else warnings)],
-        notes=[*changes, INTERVALS, *notes_on(paired)],
+        notes=notes,
+        screenings=screenings,
         reports={str(run): Path(os.path.relpath(run.folder / REPORT, out)).as_posix() for run in paired.trainings},
     )
     return out / PAGE
+
+
+def _screenings(paired: PairedScores) -> dict[Split, list[Table]]:
+    """Return each split's screening figures, for each training. The joined folds of a cross-validation have theirs."""
+    has_several_seeds = len({run.result.seed for run in paired.runs}) > 1
+    results = {}
+    for run in () if paired.folds else paired.runs:
+        title = run.title or run.variant
+        if run.result.regions:
+            results[training_name(title, run.result.seed) if has_several_seeds else title] = on_common_cases(
+                paired, run
+            )
+    return {split: screening_tables(results, split, "training") for split in SPLITS}
 
 
 def _classes(out: Path, paired: PairedScores, joined: Mapping[str, JoinedFolds]) -> SiteClasses | None:

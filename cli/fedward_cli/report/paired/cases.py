@@ -37,6 +37,14 @@ class Prediction(NamedTuple):
     is_predicted: bool
 
 
+class Source(NamedTuple):
+    """The site of a run that has scored a case, all its scores of that split, and the case's position in them."""
+
+    site: str
+    scores: CaseScores
+    position: int
+
+
 @dataclass(frozen=True, slots=True)
 class ScoredCase:
     """The scores of a run's final model on one case.
@@ -63,6 +71,7 @@ class ScoredCase:
     data: UsedData = field(default_factory=lambda: UsedData(Path()))
     member: Member | None = None
     content: str = ""
+    source: Source | None = field(default=None, compare=False, repr=False)
 
 
 def held_out_cases(run: Run) -> dict[CaseKey, ScoredCase]:
@@ -145,4 +154,5 @@ def _cases(scores: CaseScores, split: Split, site: str) -> Iterator[ScoredCase]:
         values = {metric_name(name): column[position] for name, column in scores.values.items()}
         labels = {region: column[position] for region, column in (scores.drawn or {}).items()}
         drawn = {region: is_drawn for region, is_drawn in labels.items() if is_drawn is not None}
-        yield ScoredCase(split, site, patient, values, predictions[position], drawn)
+        source = Source(site, scores, position)
+        yield ScoredCase(split, site, patient, values, predictions[position], drawn, source=source)

@@ -115,6 +115,10 @@ class PairedScores:
         """The unit of the sample sizes: "patient", or "case" if a site has not declared its cases' patients."""
         return "case" if any(run.result.counted == "case" for run in self.runs) else "patient"
 
+    def common_cases(self, run: Trained) -> list[tuple[ScoredCase, ScoredCase]]:
+        """Return each common case twice: with the split, site and patient for all runs, and as `run` has it."""
+        return [(case, self._cases[run.folder][key]) for key, case in self._common.items()]
+
     def of_patients(self, variant: str, split: Split) -> list[float]:
         """Return each patient's mean score over a variant's seeds; none for the AUC, which no single patient has."""
         if self._is_auc:
@@ -195,9 +199,12 @@ class PairedScores:
                 f"{plural(len(changed), 'case')} cannot be compared, because the data have changed between the runs. "
                 "Score all models on the same data, in another folder."
             )
+        # An evaluation puts all its cases into one split. Only a training shows which of them are external.
+        leading = min(self.runs, key=lambda run: (run.result.only_tests, bool(run.result.scored_masks)))
+        cases = self._cases[leading.folder]
         # The order must not depend on the folders, because the resampling follows it.
-        ordered = sorted(everywhere - changed, key=lambda key: (scored[0][key].site, key.case))
-        return {key: scored[0][key] for key in ordered}
+        ordered = sorted(everywhere - changed, key=lambda key: (cases[key].site, key.case))
+        return {key: cases[key] for key in ordered}
 
     def _metric(self) -> str:
         if not self._common:

@@ -20,6 +20,7 @@ from fedward.scores import CaseScores
 from fedward_cli.folders.run import Folder
 from fedward_cli.records import BASELINES, Baselines, ComparedScore, SiteResult, read_baselines, write_record
 from fedward_cli.records.result import Classification, Segmentation
+from fedward_cli.report.paired.common_cases import on_common_cases
 from fedward_cli.report.paired.scores import PairedScores, Trained
 from fedward_cli.report.paired.tables import difference_text, summary_lines, tables_of, value_text, write_scores
 from fedward_node.trainer.evaluations import Evaluations
@@ -276,6 +277,16 @@ def test_classifiers_have_the_accuracy_of_their_decision_rule_beside_the_auc(tmp
         assert score.value_low < auc < score.value_high
         wilson = stats.binomtest(sum(called == labels), len(labels)).proportion_ci(method="wilson")
         assert (score.secondary.value_low, score.secondary.value_high) == pytest.approx(tuple(wilson))
+    for run, (labels, probabilities) in zip(paired.runs, drawn, strict=True):
+        called = probabilities >= threshold if threshold else probabilities.argmax(axis=1)
+        again = {
+            each.metric: each.value for each in on_common_cases(paired, run).scores if not (each.site or each.label)
+        }
+        assert again["auc"] == pytest.approx(roc_auc_score(labels, probabilities, multi_class="ovr"), abs=1e-3)
+        assert again["accuracy"] == pytest.approx(accuracy_score(labels, called))
+        assert again["sensitivity"] == pytest.approx(
+            recall_score(labels, called, average="binary" if threshold else "macro")
+        )
 
 
 @pytest.mark.parametrize(("counts", "threshold"), [((19, 19, 19), None), ((30, 39), 0.6)])
