@@ -30,7 +30,7 @@ class ComparedScore(Record):
         value_low: the lower limit of the 95% CI of `value` itself; None if the patients allow none.
         value_high: its upper limit.
         rare_classes: the classes that have too few patients for an interval of the AUC.
-        secondary: a classifier's "accuracy", or the "false_alarms" of a segmentation in patients who lack a region.
+        secondary: a classifier's "accuracy", or the "false_alarms" of a segmentation in cases without any region.
         folds: the number of folds whose tests are joined; None without a cross-validation.
         is_held_out_set: whether the split "external" has patients who are not those of another hospital.
         by_fold: the score on each fold's test patients, by the fold's number; a fold without a score is left out.

@@ -127,7 +127,7 @@ class RunComparison:
             for run, scores in self._having(split).items():
                 for score in self._comparable(scores):
                     row = rows.setdefault((self._term(split), _row_name(score, scores)), [UNKNOWN] * len(self.names))
-                    row[run] = wording.figure(score)
+                    row[run] = scores.cell(score)
         return Table(["split", "metric", *self.names], [[*key, *row] for key, row in rows.items()])
 
     def _comparable(self, scores: SplitScores) -> list[Score]:
@@ -244,7 +244,11 @@ class RunComparison:
         of_models = [scores for run, scores in having.items() if not self.results[run].scored_masks]
         if not self._is_paired or not of_models:
             of_models = list(having.values())
-        return " or ".join(sorted({scores.term for scores in of_models}))
+        terms = {scores.term for scores in of_models}
+        if self._is_paired and self._having("test"):
+            # Beside a test, only that is called one, as in the headings of the paired differences.
+            terms = {term.removesuffix(" test") for term in terms}
+        return " or ".join(sorted(terms))
 
     def _details(self, split: Split, label: str) -> dict[str, object]:
         """Return the tables and the forest plot that compare the runs on one split, overall, by site and by label.

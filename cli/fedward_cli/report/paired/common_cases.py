@@ -50,7 +50,7 @@ def on_common_cases(paired: PairedScores, run: Trained) -> Result:
         empty = {name: Mean(sum=0, count=0) for each in parts.values() for name in each.metrics}
         evaluations = {site: replace(each, metrics=empty | dict(each.metrics)) for site, each in parts.items()}
         scores += CombinedEvaluation(split, evaluations, regions, run.result.decision_rule).scores()
-        of_scans += ScanScores(split, evaluations, None).scores()
+        of_scans += ScanScores(split, evaluations, None, has_patients=paired.counted == "patient").scores()
     ordered = with_clinical_scores_last(scores) if regions else scores
     return run.result.model_copy(update={"scores": (*ordered, *of_scans), "sites": tuple(sites.values())})
 

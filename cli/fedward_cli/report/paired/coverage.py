@@ -44,7 +44,7 @@ class Coverage:
 
     Attributes:
         values: the scores.
-        false_alarms: 1 if a run predicts a region that the label lacks and otherwise 0, for cases that lack a region.
+        false_alarms: 1 if a run predicts any region and otherwise 0, for the cases that have none.
         unequal: the number of cases that are left out because only some runs have a score, for an unknown reason.
         unclear: the number of cases in which a score of 0 in every run may be a miss or a false positive.
     """
@@ -70,7 +70,7 @@ class Coverage:
                 self._add(key, [_value(case, metric) for case in runs])
         if not result.regions and not any(map(any, self.false_alarms.values())):
             self.false_alarms = {}  # the program may skip empty labels, whatever is predicted
-        if not self.false_alarms:
+        if not self.false_alarms and len(result.regions) < 2:
             self.unclear = 0
 
     def _add(self, key: CaseKey, values: list[float]) -> None:
@@ -83,7 +83,7 @@ class Coverage:
         labels = self._recorded_labels(runs) or self._inferred_labels(runs)
         if any(labels.values()):
             self._add(key, [self._mean_over(labels, case) for case in runs])
-        if not all(labels.values()):
+        elif labels:
             self.false_alarms[key] = [false_positive(self._overlap, labels, case.values) for case in runs]
 
     def _recorded_labels(self, runs: Sequence[ScoredCase]) -> Labels:

@@ -110,7 +110,7 @@ def _cautions(scores: Sequence[ComparedScore], counted: str) -> Iterator[str]:
     if (alarms := first.secondary) and alarms.metric == FALSE_ALARMS:
         yield (
             f"{_title(first)} covers only structures that are in the ground truth. The false-positive rate is how "
-            f"often an absent structure was predicted, in the {wording.plural(alarms.patients, counted)} lacking one."
+            f"often a case without any was marked, in {wording.plural(alarms.patients, counted)}."
         )
     if first.rare_classes:
         yield wording.too_rare(first.rare_classes, counted)

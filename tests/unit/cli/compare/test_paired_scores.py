@@ -102,6 +102,7 @@ def test_rows_and_differences_are_those_of_monai_with_empty_masks(tmp_path, seed
         return (random.random(shape) < 0.4) & (random.random((*shape[:2], 1, 1, 1)) < share)
 
     truth = masks(0.5)
+    truth[:6] = False  # healthy, also with several regions
     is_absent = ~truth.any(axis=(2, 3, 4))
     task = Segmentation(regions=tuple(regions))
     compared, dice, alarms = [], [], []
@@ -113,7 +114,7 @@ def test_rows_and_differences_are_those_of_monai_with_empty_masks(tmp_path, seed
         of_regions = compute_dice(torch.tensor(predicted), torch.tensor(truth), ignore_empty=True)
         dice.append(by_patient(of_regions.nanmean(1).numpy(), patients))
         is_alarm = (is_absent & predicted.any(axis=(2, 3, 4))).any(axis=1)
-        alarms.append(by_patient(np.where(is_absent.any(axis=1), is_alarm, NAN), patients))
+        alarms.append(by_patient(np.where(is_absent.all(axis=1), is_alarm, NAN), patients))
 
     paired = PairedScores(compared, "shy")
 
