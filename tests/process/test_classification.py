@@ -137,7 +137,7 @@ def test_report_and_card_say_which_class_is_positive_and_compare_with_training_a
 
     for text in (study.printed, report, (study.out / "model-card.md").read_text()):
         assert "the positive class is malignant, and the negative class is benign" in text
-    assert "Calibration curve of the external cases" in report
+    assert "External: calibration curve" in report
     assert {each.site for each in study.result.scores if each.statistic == "gain"} >= {"north", "south"}
 
 
