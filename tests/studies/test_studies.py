@@ -20,11 +20,12 @@ def in_both_splits(metrics):
 
 
 LACKING = {
-    Study("pictures"): set(),
+    Study("pictures"): in_both_splits("found_hd95 missed"),
     Study("ct", findings="three"): {
         *in_both_splits("dice dice_present hd95 hd95_present false_alarms was_poor was_doubted was_poor_and_doubted"),
         *("test precision", "test precision_present", "test surface_dice", "test surface_dice_present"),
-        *("validation scan_auc", "validation scan_sensitivity", "validation scan_specificity"),
+        *in_both_splits("found_hd95 missed scan_auc scan_sensitivity scan_specificity"),
+        *in_both_splits("patient_auc patient_sensitivity patient_specificity"),
         *("validation too_large", "validation too_many_pieces"),
     },
     Study("head"): set(),
