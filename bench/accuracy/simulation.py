@@ -6,7 +6,6 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-import numpy as np
 import torch
 
 from fedward_imaging.segmentation.cases import Item
@@ -50,12 +49,12 @@ class _Change:
         return self.tensors[name].reshape(-1)[start:stop]
 
 
-def federate(plan: Plan, sites: Sequence[Sequence[Item]], scratch: Path) -> torch.nn.Module:
+def federate(plan: Plan, sites: Sequence[Sequence[Item]], scratch: Path, device: str = "cpu") -> torch.nn.Module:
     """Train on each site's cases as the plan says, and return the last round's model.
 
     There are no gateways, so the encoding and the masks are left out, and the only possible filter is `normClip`.
     """
-    network = start(plan, scratch)
+    network = start(plan, scratch).to(device)
     named = {f"site-{place}": cases for place, cases in enumerate(sites)}
     for number in range(1, plan.rounds.count + 1):
         train_round(network, plan, named, number, scratch, scratch)
@@ -116,11 +115,12 @@ def load_model(network: torch.nn.Module, folder: Path) -> torch.nn.Module:
 
 
 def _tensors(network: torch.nn.Module) -> dict[str, Values]:
-    return {name: each.contiguous().numpy() for name, each in network.state_dict().items() if each.is_floating_point()}
+    state = network.state_dict()
+    return {name: each.contiguous().cpu().numpy() for name, each in state.items() if each.is_floating_point()}
 
 
 def _load(network: torch.nn.Module, tensors: dict[str, Values]) -> None:
     state = network.state_dict()
     for name, values in tensors.items():
-        np.copyto(state[name].numpy(), values)
+        state[name].copy_(torch.tensor(values))
     repair_variances(network)

@@ -27,3 +27,15 @@ def largest_component(mask: NDArray[np.bool_]) -> NDArray[np.bool_]:
         numbered, sizes = components(mask[box])
         largest[box] = numbered == 1 + sizes.argmax()
     return largest
+
+
+def main_components(mask: NDArray[np.bool_], share: float | None) -> NDArray[np.bool_]:
+    """Return the components with at least `share` of the largest one's voxels; for None, only the largest one."""
+    if share is None:
+        return largest_component(mask)
+    kept = np.zeros_like(mask)
+    if box := bounding_box(mask):
+        numbered, sizes = components(mask[box])
+        is_kept = np.concatenate([[False], sizes >= share * sizes.max()])
+        kept[box] = is_kept[numbered]
+    return kept
