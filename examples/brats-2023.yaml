@@ -29,6 +29,7 @@ spec:
     loss: DiceFocal
     amp: true
     patch: [128, 128, 128]
+    mirror: [0, 1, 2]
     cacheRate: 0.5
     weightCap: 100
   rounds:

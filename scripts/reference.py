@@ -47,6 +47,7 @@ PLANNED_FIELDS = (
     "training.warmupSteps",
     "training.updateRms",
     "training.fitWindows",
+    "training.componentShare",
     "training.coarseProfile",
     "aggregation.serverSchedule",
     "evaluation.maxMetrics",

@@ -2,7 +2,7 @@
 
 `python -m bench mirroring DATA [OUT [SEEDS [STUDIES [AXES]]]]` takes the folder of the public data, and lists such as
 `0,1`, `heart,hippocampus` and `02,none`. Each training has the automatic plan, apart from its axes and fewer rounds.
-OUT keeps each training's scores, so the command resumes, and several can run side by side. It uses a GPU if there is one.
+OUT keeps each training's scores, so the command resumes, and several can run side by side. It can use a GPU.
 """
 
 from __future__ import annotations
@@ -49,6 +49,7 @@ class Study:
 
 STUDIES = {
     "hippocampus": Study("hippocampus", "full", 12, ["02", "0", "none"]),
+    "hippocampus-quick": Study("hippocampus", "quick", 12, ["02", "0", "none"]),
     "heart": Study("heart", "full", 20, ["12", "none"]),
     "glioblastoma": Study("glioblastoma", "full", 16, ["012", "0", "none"]),
     "head-neck": Study("head-neck", "quick", 32, ["none"]),

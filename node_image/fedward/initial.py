@@ -62,7 +62,7 @@ def load_initial(model: Model, path: Path, plan: Mapping[str, Any]) -> list[str]
         if votes is not None and votes.shape == found_votes.shape:
             votes = found_votes
         elif found_votes.max() > LEAST_MAJORITY:
-            detail = f"model.initial keeps only the largest component of a region; {_COPY} training.largestComponent"
+            detail = f"model.initial removes small components; {_COPY} training.largestComponent and componentShare"
             raise RefusedError(Reason.TRAINING_FAILED, detail)
     try:
         load_into(model, weights if votes is None else weights | {LARGEST_COMPONENT_VOTES: votes})

@@ -169,6 +169,7 @@ def contradictions(plan: Plan, earlier: EarlierModel) -> list[Finding]:
     own, theirs = _preparation(plan), _preparation(earlier.plan)
     if not only_evaluates:  # the sites vote again
         del own["training.largestComponent"], theirs["training.largestComponent"]
+        own.pop("training.componentShare", None)
     if own["model.network.name"] == theirs["model.network.name"]:
         own |= _arguments(plan, earlier.plan)
         theirs |= _arguments(earlier.plan, plan)
@@ -255,7 +256,7 @@ def _inherit_network(draft: Draft, earlier: Plan, *, has_same_axes: bool, has_sa
     if has_same_axes:
         draft.keep("model.network")
     if draft.get("model.network.args.mirror_axis") is not None:  # prediction may mirror only what training does
-        inherit_field(draft, "training.mirror", earlier.training.mirror)
+        inherit_field(draft, "training.mirror", mirrored_axes(earlier))
     if draft.get("model.network.args.linear"):  # the encoder of such a network is frozen
         inherit_field(draft, "model.trainable", earlier.model.trainable)
 
@@ -305,6 +306,8 @@ def _preparation(plan: Plan) -> dict[str, Any]:
         "training.activation": training.activation or "sigmoid",
         "training.largestComponent": training.largest_component or None,
     }
+    if not training.largest_component:
+        del settings["training.componentShare"]
     if axes := prediction_axes(plan):
         settings["training.mirror"] = axes
     if (task := plan.model.built_in_task) and task.has_regions:

@@ -111,7 +111,7 @@ def _required_packages(plan: Plan, network: Network) -> list[str]:
     if len(plan.training.patch) == 2:
         packages.append("pillow")
     if plan.training.largest_component:
-        packages.append("scikit-image")
+        packages.append("scipy" if plan.training.component_share else "scikit-image")
     return [*packages, *network.row.packages]
 
 

@@ -137,6 +137,8 @@ def _sources(plan: Plan, network: Network) -> dict[str, str]:
         modules.append(f"{_SEGMENTATION}.fitted_windows")
     if repaired_channels(plan):
         modules.append("fedward_imaging.damage.extreme_values")
+    if plan.training.largest_component and plan.training.component_share:
+        modules.append("fedward_imaging.components")
     return copied_sources(modules)
 
 
@@ -305,7 +307,10 @@ def _postprocessing(plan: Plan, values: Sequence[int] | None) -> list[dict[str, 
         {"_target_": "ResampleToMatchd", "key_dst": "cropped", "mode": "bilinear", "padding_mode": "border"},
         {"_target_": "AsDiscreted", **({"argmax": True} if is_softmax(plan) else {"threshold": 0.5})},
     ]
-    if plan.training.largest_component:
+    if plan.training.largest_component and (share := plan.training.component_share):
+        options = {"outputs": "@single_pieces", "share": share, "is_onehot": not is_softmax(plan)}
+        steps.append({"_target_": "Lambdad", "func": {"_target_": "components.KeepMainComponents", **options}})
+    elif plan.training.largest_component:
         options = {"applied_labels": "@single_pieces", "is_onehot": not is_softmax(plan)}
         steps.append({"_target_": "KeepLargestConnectedComponentd", **options})
     if values:

@@ -97,10 +97,16 @@ def _method_notes(run: Run) -> Iterator[str]:
             cause = "as the job has asked"
         else:
             cause = "as in the job that trained it"
-        yield (
-            f"The model keeps only the largest connected component of {', '.join(chosen)}, {cause}. "
-            "It therefore cannot segment a second, separate structure with that label."
-        )
+        if share := plan.training.component_share:
+            yield (
+                f"The model removes each connected component of {', '.join(chosen)} that has less than {share:.0%} "
+                f"of the largest one's size, {cause}. It therefore misses a much smaller second structure."
+            )
+        else:
+            yield (
+                f"The model keeps only the largest connected component of {', '.join(chosen)}, {cause}. "
+                "It therefore cannot segment a second, separate structure with that label."
+            )
     else:
         yield (
             "The model keeps all connected components, because training.largestComponent applies only if the sites' "

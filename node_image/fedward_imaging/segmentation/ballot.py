@@ -1,11 +1,11 @@
-"""Compute a site's vote on whether to keep only the largest connected component of each predicted region."""
+"""Compute a site's vote on whether to remove the small connected components of each predicted region."""
 
 from __future__ import annotations
 
 import numpy as np
 from numpy.typing import NDArray
 
-from fedward_imaging.components import largest_component
+from fedward_imaging.components import main_components
 from fedward_imaging.segmentation.scores import dice
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.plan import Plan
@@ -18,7 +18,7 @@ It is large enough to pass a filter that shares only large changes, and adds lit
 
 
 class Ballot:
-    """Collects how keeping only the largest component changes the Dice of a site's validation cases.
+    """Collects how removing small components changes the Dice of a site's validation cases.
 
     Only the sign of the sum leaves the site.
 
@@ -34,21 +34,22 @@ class Ballot:
     def __init__(self, plan: Plan, patients: int, min_cases: int = 0) -> None:
         self._patients = patients
         self._min_cases = min_cases
+        self._share = plan.training.component_share
         self.patient: str | None = None
         regions = plan.training.largest_component if plan.has_component_vote else None
         self.gains = dict.fromkeys(regions or (), 0.0)
         self._voters: dict[str, set[object]] = {region: set() for region in self.gains}
 
     def add(self, region: str, truth: NDArray[np.bool_], found: NDArray[np.bool_], known: NDArray[np.bool_]) -> None:
-        """Add the Dice that keeping the largest component gains for one region of a case, within `known` voxels."""
-        self.gains[region] += dice(truth, largest_component(found) & known) - dice(truth, found & known)
+        """Add the Dice that removing small components gains for one region of a case, within `known` voxels."""
+        self.gains[region] += dice(truth, main_components(found, self._share) & known) - dice(truth, found & known)
         if truth.any():  # of other cases the rule cannot change the Dice
             self._voters[region].add(object() if self.patient is None else self.patient)
 
     def merge(self, case: Ballot) -> None:
         """Add the results of one case, which another thread has collected, to the site's totals for `self.patient`.
 
-        The results are the changes in Dice from keeping only the largest connected component of each region.
+        The results are the changes in Dice from removing the small connected components of each region.
         """
         for region, gain in case.gains.items():
             self.gains[region] += gain
@@ -56,7 +57,7 @@ class Ballot:
                 self._voters[region].add(object() if self.patient is None else self.patient)
 
     def votes(self) -> list[float]:
-        """Return the site's vote for each region: positive if keeping only the largest component raises the Dice.
+        """Return the site's vote for each region: positive if removing small components raises the Dice.
 
         It is negative if that lowers the Dice. It is 0 if nothing changes, or if the vote would describe a single
         patient or fewer than the policy's `minCases`.

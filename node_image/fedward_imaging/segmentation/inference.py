@@ -23,7 +23,7 @@ from numpy.typing import NDArray
 from fedward.gpu_memory import is_gpu_out_of_memory
 from fedward_autoconfig.segmentation.sides import prediction_axes
 from fedward_imaging.boxes import BLOCK_VOXELS, Box, halved_until, intersection, relative, shape_of, whole
-from fedward_imaging.components import largest_component
+from fedward_imaging.components import main_components
 from fedward_imaging.datasets.regions import region_names
 from fedward_imaging.memory import memory_budget
 from fedward_imaging.segmentation.confidence import LEAST_PROBABILITY, SoftDice
@@ -82,10 +82,10 @@ class Segmentation:
         byte, bit = divmod(region, 8)
         return np.asarray(self.values[byte] & (1 << bit) != 0)
 
-    def keep_largest_component(self, region: int) -> None:
-        """Remove the smaller connected components of a region, by its index in `region_names`."""
+    def keep_main_components(self, region: int, share: float | None) -> None:
+        """Remove the small connected components of a region, by its index in `region_names`."""
         mask = self.mask(region)
-        dropped = mask & ~largest_component(mask)
+        dropped = mask & ~main_components(mask, share)
         self.soft_dice[region].remove(int(np.count_nonzero(dropped)))
         if self.is_exclusive:
             self.values[0][dropped] = 0
@@ -128,13 +128,13 @@ def segment_prepared(
 
 
 def postprocess(found: Segmentation, network: torch.nn.Module, plan: Plan) -> None:
-    """Keep only the largest connected component of each region for which the sites have voted so, in place.
+    """Remove the small connected components of each region for which the sites have voted so, in place.
 
     The votes come from validation, and are stored in a buffer of the network.
     """
     if plan.training.largest_component:
         for region in chosen_regions(plan, network.get_buffer(LARGEST_COMPONENT_VOTES).tolist()):
-            found.keep_largest_component(region_names(plan.data).index(region))
+            found.keep_main_components(region_names(plan.data).index(region), plan.training.component_share)
 
 
 @torch.inference_mode()

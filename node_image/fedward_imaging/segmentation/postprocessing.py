@@ -1,4 +1,6 @@
-"""Keep only the largest component of a region where validation shows a gain, as nnU-Net does.
+"""Remove the small components of a region where validation shows a gain.
+
+nnU-Net keeps only the largest, and so does a stored plan without `training.componentShare`.
 
 At each evaluation a site votes for or against the rule. The votes are a tensor of the model, which the hub averages
 like a running mean. So every file of weights carries its own decision, and the scores of a model, `fedward predict`
@@ -25,7 +27,7 @@ def fixed_votes(plan: Plan) -> list[float]:
 
 
 def chosen_regions(plan: Plan, votes: Sequence[float]) -> list[str]:
-    """Return the regions for which the sites have voted to keep only the largest connected component.
+    """Return the regions for which the sites have voted to remove small connected components.
 
     Each site votes by whether that helps on its validation cases. `votes` has the sites' mean vote for each region in
     `training.largestComponent`.
@@ -35,6 +37,6 @@ def chosen_regions(plan: Plan, votes: Sequence[float]) -> list[str]:
 
 
 def regions_chosen_in(weights: Path, plan: Plan) -> list[str]:
-    """Return the regions of which the model in a safetensors file keeps only the largest component."""
+    """Return the regions of which the model in a safetensors file removes small components."""
     count = len(plan.training.largest_component or ())
     return chosen_regions(plan, TensorFile(weights).read(LARGEST_COMPONENT_VOTES, 0, count).tolist()) if count else []

@@ -17,7 +17,13 @@ from fedward_imaging.survey.measurements import Measurement
 from fedward_imaging.survey.scales import find_specks, judge_image_sizes
 from fedward_protocol.datasets.channels import is_ct
 from fedward_protocol.datasets.small_groups import is_small_group
-from fedward_protocol.datasets.statistics import ChannelStatistics, LabelStatistics, Statistics, TargetStatistics
+from fedward_protocol.datasets.statistics import (
+    SHARE_ON_EACH_SIDE,
+    ChannelStatistics,
+    LabelStatistics,
+    Statistics,
+    TargetStatistics,
+)
 
 _DIGITS = 3
 _SIMILAR_SIZE = 2.5
@@ -210,7 +216,31 @@ def _label(
         one_piece=not in_pieces if is_described and not hides_pieces else None,
         thickness=float(f"{thickness:.1g}") if thickness else None,
         kept_dice=kept_dice,
+        two_sided_axes=_two_sided_axes(usual, index, min_cases) if is_described else None,
     )
+
+
+def _two_sided_axes(cases: Sequence[MeasuredCase], index: int, min_cases: int) -> tuple[int, ...]:
+    """Return the axes along which enough patients have a label on each side of the scan's middle.
+
+    A label that lies across the middle is on both sides. Fewer than `min_cases` patients on a side change nothing, so
+    the result does not show a patient whose organs lie the other way round.
+    """
+    needed = max(SHARE_ON_EACH_SIDE * _patients(cases), min_cases)
+    axes = []
+    for axis, _ in enumerate(cases[0].measurement.spacing):
+        below, above = set(), set()
+        for case in cases:
+            measured = case.measurement
+            offset = measured.centres[index, axis] - measured.middle[axis]
+            reach = max(measured.spreads[index, axis], measured.spacing[axis] / 2)
+            if offset <= reach:
+                below.add(case.patient)
+            if offset >= -reach:
+                above.add(case.patient)
+        if min(len(below), len(above)) >= needed:
+            axes.append(axis)
+    return tuple(axes)
 
 
 def _has_pieces(case: MeasuredCase, index: int) -> bool:

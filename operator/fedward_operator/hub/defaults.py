@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from fedward_autoconfig.segmentation.postprocessing import COMPONENT_SHARE
+from fedward_autoconfig.spec.capabilities import Capabilities, Capability
 from fedward_operator.api.job import FederatedJobSpec
 from fedward_protocol.initial_names import number_by_outputs
 from fedward_protocol.plan import Data, LabelValue, Training, metric_name
 from fedward_protocol.plan.scaling import default_normalization, implied_normalization
 from fedward_protocol.scores.known_metrics import Direction, direction_of, needs_direction
+from fedward_protocol.tasks import SEGMENTATION
 
 
 def direction_for(metric: str, spec: FederatedJobSpec) -> Direction:
@@ -28,14 +31,38 @@ def assumed_direction(spec: FederatedJobSpec) -> str | None:
     )
 
 
-def training_of(spec: FederatedJobSpec) -> Training:
-    """Return the job's training settings, with the defaults of `coarseProfile` and `normalization` filled in."""
-    training = spec.training.model_copy(update={"coarse_profile": _has_coarse_profile(spec) or None})
+def training_of(spec: FederatedJobSpec, capabilities: Capabilities) -> Training:
+    """Return the job's training settings, with the defaults that a stored plan does not imply filled in."""
+    defaults = {
+        "coarse_profile": _has_coarse_profile(spec) or None,
+        "mirror": _mirror(spec),
+        "component_share": _component_share(spec, capabilities),
+    }
+    training = spec.training.model_copy(update=defaults)
     default = default_normalization(spec.data.modalities)
     is_implied = default == implied_normalization(spec.data.modalities)
     if spec.built_in_task is None or training.normalization or is_implied:
         return training
     return training.model_copy(update={"normalization": default})
+
+
+def _mirror(spec: FederatedJobSpec) -> tuple[int, ...] | None:
+    """Return the axes of a built-in segmentation. Without them, a trainer would guess them from the labels' names."""
+    network = spec.model.network
+    is_unused = spec.built_in_task is not SEGMENTATION or (network is not None and network.row.is_probe)
+    if spec.training.mirror is not None or is_unused:
+        return spec.training.mirror
+    axis = network.args.get("mirror_axis") if network else None
+    return (axis,) if isinstance(axis, int) and axis in range(3) else ()
+
+
+def _component_share(spec: FederatedJobSpec, capabilities: Capabilities) -> float | None:
+    training = spec.training
+    if training.component_share is not None or not (training.largest_component and spec.rounds.count):
+        return training.component_share  # an evaluation keeps the rule of its model
+    if spec.image or capabilities.is_ruled_out(Capability.COMPONENT_SHARE):
+        return None  # a trainer of the last release cannot read the field
+    return COMPONENT_SHARE
 
 
 def _has_coarse_profile(spec: FederatedJobSpec) -> bool:

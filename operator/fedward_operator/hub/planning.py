@@ -354,7 +354,7 @@ def resolve(
         seed=spec.seed,
         model=_build_model(spec, code or {}, weights),
         data=data_of(spec),
-        training=masking.without_default_cap(training_of(spec), aggregation),
+        training=masking.without_default_cap(training_of(spec, capabilities), aggregation),
         rounds=Rounds(
             count=rounds.count,
             patience=rounds.patience,

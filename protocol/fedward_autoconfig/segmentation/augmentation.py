@@ -5,8 +5,8 @@ from __future__ import annotations
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
 from fedward_autoconfig.segmentation.geometry import Geometry
 from fedward_autoconfig.segmentation.growth import trains_new_unet
-from fedward_autoconfig.segmentation.resolution import withheld_labels
-from fedward_autoconfig.segmentation.sides import sided_axes
+from fedward_autoconfig.segmentation.resolution import trained_labels
+from fedward_autoconfig.segmentation.sides import two_sided_axes
 from fedward_autoconfig.spec.draft import ConfigurationError, Draft
 from fedward_protocol.workload import mirror_passes
 
@@ -28,34 +28,31 @@ def _trains_on_parts(draft: Draft, geometry: Geometry | None) -> bool:
 
 
 def choose_mirror(draft: Draft, pool: CombinedStatistics, geometry: Geometry | None = None) -> None:
-    """Choose the axes along which training flips crops, avoiding any that would swap labels such as left and right."""
+    """Choose the axes along which training flips crops: only those with each label on both of their sides."""
     axes = range(pool.dimensions)
-    names = {label.name for site in pool.sites.values() for label in site.labels}
-    sided = set(sided_axes(names.union(draft.get("data.regions") or ())))
-    if sided and pool.dimensions == 2:
-        sided = set(axes)  # a 2D image does not record how the body lies in it
-    sided.update(axis for site in pool.sites.values() for axis in site.sided_axes if axis in axes)
-    if draft.is_private and len(draft.get("data.regions") or ()) > 1:
-        sided = set(axes)  # only the masks could show that two labels are no pair
-    elif len(withheld_labels(draft, pool)) > 1:
-        sided = set(axes)  # under minCases, no site can show that these labels are a pair
+    regions = draft.get("data.regions")
+    sites = pool.sites.values()
+    two_sided = two_sided_axes((label, site.patients) for site in sites for label in trained_labels(regions, site))
+    # A pair of small structures can lie on either side of the middle, if the field of view varies.
+    allowed = (two_sided or set()).difference(*(site.sided_axes for site in sites))
+    mirror = [axis for axis in axes if axis in allowed]
 
-    mirror = [axis for axis in axes if axis not in sided]
-    reason = "no label belongs to one side of the body"
-    gains_from_mirroring = draft.has_slice_network or _trains_on_parts(draft, geometry)
-    if draft.is_quick and gains_from_mirroring and 0 in sided:
-        mirror = []
-        reason = f"{_AXES[pool.dimensions][0]} mirroring could swap labels that belong to one side"
-    elif draft.is_quick and gains_from_mirroring:
-        mirror = [0]
-        reason = "mirroring this axis swaps no labels; a short training gains from the fixed orientation of the others"
-    elif draft.is_quick:
+    if draft.is_quick and not (draft.has_slice_network or _trains_on_parts(draft, geometry)):
         mirror = []
         reason = "a short training gains more from the fixed orientation of the body than from mirrored copies"
-    elif sided:
-        directions = " and ".join(_AXES[pool.dimensions][axis] for axis in sorted(sided))
-        reason = f"{directions} mirroring could swap labels that belong to one side"
-        reason += ", so only the other axes are mirrored" if mirror else ""
+    elif two_sided is None:
+        reason = "no usable statistics show that each label occurs on both sides, so the side may be what defines it"
+    elif draft.is_quick and 0 in allowed:
+        mirror = [0]
+        reason = "each label occurs on both sides of this axis; a short training gains from fixing the others"
+    elif draft.is_quick:
+        mirror = []
+        reason = f"the masks do not show each label on both sides of the {_AXES[pool.dimensions][0]} axis"
+    elif len(mirror) == len(axes):
+        reason = "the masks show each label on both sides of every axis"
+    else:
+        directions = " or ".join(_AXES[pool.dimensions][axis] for axis in axes if axis not in allowed)
+        reason = f"the masks do not show each label on both sides of the {directions} axis"
     if not set(draft.choose("training.mirror", mirror, reason)) <= set(axes):
         raise ConfigurationError("training.mirror names axis 2, which 2D images do not have; use 0 and 1")
 

@@ -1,13 +1,16 @@
-"""Choose the regions for which post-processing may keep only the largest connected component."""
+"""Choose the regions for which post-processing may remove small connected components."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
+from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import Draft
 from fedward_protocol.datasets.label_values import matching_labels
 
+COMPONENT_SHARE = 0.5
+"""The default of `training.componentShare`. A component of such a size is more likely a second lesion than an error."""
 _MIN_CASES = 30
 """The fewest cases that must show a region in one piece. Then, with 95 % confidence, it is so in 90 % of all cases."""
 
@@ -19,11 +22,13 @@ def choose_postprocessing(draft: Draft, pool: CombinedStatistics) -> None:
         return
     if draft.get("evaluation.noise") is not None:
         return
+    if not draft.can_use(Capability.COMPONENT_SHARE) or draft.get("image"):
+        return  # a trainer of the last release would erase a second lesion of any size
     regions = draft.get("data.regions") or {}
     if single := [region for region, labels in regions.items() if _is_always_one_piece(labels, pool)]:
         reason = (
-            "a single connected component in every case at every site; smaller components are removed if that "
-            "improves validation"
+            "a single connected component in every case at every site; much smaller components are removed if "
+            "that improves validation"
         )
         draft.choose("training.largestComponent", single, reason)
 

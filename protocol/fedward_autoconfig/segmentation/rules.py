@@ -149,5 +149,6 @@ def inherit_regions(draft: Draft, model: EarlierModel, sites: Sequence[Statistic
     stays_private = draft.is_private and earlier.training.differential_privacy is not None
     if has_same_outputs and (can_vote or stays_private or draft.only_evaluates):
         inherit_field(draft, "training.largestComponent", earlier.training.largest_component)
+        inherit_field(draft, "training.componentShare", earlier.training.component_share)
     inherit_smallest_sizes(draft, model)
     return has_same_outputs

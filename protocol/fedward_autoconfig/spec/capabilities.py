@@ -47,6 +47,7 @@ class Capability(Enum):
     LABEL_CHECK_OF_SILENT_SITES = Requirement(Release(0, 14), "sites that check its labels", "data.checkLabelsAt")
     NUMBERING_CLASH = Requirement(Release(0, 14), "numbers that clash", "numberingClash", is_in_jobs=False)
     NO_CHANNELS = Requirement(Release(0, 14), "no channels or labels", "lacksChannels", is_in_jobs=False)
+    COMPONENT_SHARE = Requirement(Release(0, 14), "a rule for further components", "training.componentShare")
     # Without a field, because a job waits for this one instead of being refused.
     SECURE_SUM = Requirement(Release(0, 14), "secure aggregation")
 

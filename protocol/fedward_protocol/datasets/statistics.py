@@ -17,6 +17,9 @@ PerAxis = Annotated[tuple[Annotated[float, Field(gt=0)], ...], Field(min_length=
 COARSENINGS = (2, 4, 8, 16)
 """The factors by which a site coarsens the in-plane spacing to measure the Dice that its masks keep."""
 
+SHARE_ON_EACH_SIDE = 0.25
+"""The share of a label's patients who must have it on each side of an axis, for `twoSidedAxes` to list that axis."""
+
 
 class ChannelStatistics(Frozen):
     """The intensities of one channel within the labelled regions, unless it is among `wholeScanChannels`."""
@@ -48,6 +51,13 @@ class LabelStatistics(Frozen):
         max_length=len(COARSENINGS),
         exclude_if=is_unset,
         description="Mean Dice that its masks keep at 2, 4, 8 and 16 times the spacing of the two finest axes",
+    )
+    two_sided_axes: tuple[Axis, ...] | None = Field(
+        None,
+        max_length=3,
+        exclude_if=is_unset,
+        description="Axes along which it occurs on each side of the scan's middle, in a quarter of the patients who "
+        "have it and in at least minCases",
     )
 
     @property

@@ -174,6 +174,7 @@ EFFECTS: Mapping[str, Effect] = {
     "training.initialChannels": _FIXED,
     "training.initialTargets": _FIXED,
     "training.largestComponent": Effect(Disclosure.IF_ON, prediction=True),
+    "training.componentShare": _PREDICTION,
     "training.predictionChecks": Effect(Disclosure.IF_ON),
     "training.coarseProfile": Effect(Disclosure.IF_ON),
     "training.penalties": Effect(Disclosure.IF_ON),

@@ -279,7 +279,7 @@ class Training(Frozen):
             Field(
                 max_length=3,
                 description="Axes along which crops are mirrored at random: 0 left-right, 1 front-back, 2 foot-head; "
-                "if left out, all but those that the names of labels refer to",
+                "if left out, none, but model.auto chooses those along which the masks show each label on both sides",
             ),
         ]
         | None
@@ -375,8 +375,21 @@ class Training(Frozen):
             tuple[RegionName, ...],
             Field(
                 max_length=MOST_REGIONS,
-                description="Regions that are always one piece; the model keeps only their largest connected "
-                "component if that improves the sites' validation Dice, and always with differentialPrivacy",
+                description="Regions that are always one piece; the model removes their small connected components "
+                "if that improves the sites' validation Dice, and always with differentialPrivacy",
+            ),
+            AppliesTo(SEGMENTATION),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
+    component_share: (
+        Annotated[
+            float,
+            Field(
+                gt=0,
+                le=1,
+                description="Size from which largestComponent keeps a further component, as a share of the largest; "
+                "a job that trains gets 0.5, and a plan without it keeps only the largest",
             ),
             AppliesTo(SEGMENTATION),
         ]

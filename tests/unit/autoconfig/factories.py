@@ -24,7 +24,7 @@ def site(shape=(35, 50, 35), spacing=None, cases=50, labels=("liver", "tumour"),
         "nonzero_fraction": 1.0,
         "channels": [channel(each) if isinstance(each, str) else each for each in channels],
         "labels": [
-            LabelStatistics(name=each, value=value) if isinstance(each, str) else each
+            LabelStatistics(name=each, value=value, two_sided_axes=range(len(shape))) if isinstance(each, str) else each
             for value, each in enumerate(labels, 1)
         ],
         "overlapping": False,

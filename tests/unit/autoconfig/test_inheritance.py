@@ -7,6 +7,7 @@ from tests.unit.autoconfig.factories import channel, plan_for, site
 
 from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_operator.hub.planning import UnresolvableError
+from fedward_protocol.datasets.statistics import LabelStatistics
 
 EXPLICIT = {"auto": None, "network": {}}
 
@@ -133,7 +134,7 @@ def test_only_a_job_that_trains_brings_weights_to_other_channels_and_labels():
     ("labels", "training", "is_mirrored"),
     [
         (("liver", "tumour"), {}, True),
-        (("left kidney", "right kidney"), {}, False),
+        ([LabelStatistics(name="kidney", value=1, two_sided_axes=[1])], {}, False),
         (("liver", "tumour"), {"mirror": []}, False),
     ],
 )

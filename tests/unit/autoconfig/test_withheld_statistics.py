@@ -69,9 +69,9 @@ def test_whole_scans_are_not_compared_with_the_foreground_of_other_sites(many, f
     assert compare_sites({"north": many, "south": dark}) == []
 
 
-@pytest.mark.parametrize(("cases", "mirror"), [((20, 20), [0, 1, 2]), ((20, None), [0, 1, 2]), ((None, None), [])])
-def test_labels_that_may_be_a_pair_of_two_sides_are_not_mirrored(cases, mirror):
-    labels = [LabelStatistics(name=f"gland{value}", value=value, cases=each) for value, each in enumerate(cases, 1)]
+@pytest.mark.parametrize(("cases", "mirror"), [(0, [0, 1, 2]), (None, [])])
+def test_a_label_whose_side_is_withheld_is_not_mirrored(cases, mirror):
+    labels = ["gland", LabelStatistics(name="rare", value=2, cases=cases)]
     assert chosen([site(labels=labels)], "training.mirror").value == mirror
 
 

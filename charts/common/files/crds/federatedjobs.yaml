@@ -754,7 +754,7 @@ spec:
                   mirror:
                     type: array
                     description: 'Axes along which crops are mirrored at random: 0 left-right, 1 front-back, 2 foot-head;
-                      if left out, all but those that the names of labels refer to'
+                      if left out, none, but model.auto chooses those along which the masks show each label on both sides'
                     maxItems: 3
                     items:
                       type: integer
@@ -885,12 +885,19 @@ spec:
                     maximum: 10000
                   largestComponent:
                     type: array
-                    description: 'Regions that are always one piece; the model keeps only their largest connected component
-                      if that improves the sites'' validation Dice, and always with differentialPrivacy. Task: segmentation'
+                    description: 'Regions that are always one piece; the model removes their small connected components if
+                      that improves the sites'' validation Dice, and always with differentialPrivacy. Task: segmentation'
                     maxItems: 512
                     items:
                       type: string
                       pattern: ^[A-Za-z][A-Za-z0-9_.-]{0,31}$
+                  componentShare:
+                    type: number
+                    description: 'Size from which largestComponent keeps a further component, as a share of the largest; a
+                      job that trains gets 0.5, and a plan without it keeps only the largest. Task: segmentation'
+                    maximum: 1
+                    minimum: 0
+                    exclusiveMinimum: true
                   updateRms:
                     type: number
                     description: 'Root mean square to which a site scales each update before the privacy filters, so that
@@ -2078,20 +2085,22 @@ spec:
             && (has(self.spec.training.warmupSteps) == has(oldSelf.spec.training.warmupSteps) && (!has(self.spec.training.warmupSteps)
             || self.spec.training.warmupSteps == oldSelf.spec.training.warmupSteps)) && (has(self.spec.training.largestComponent)
             == has(oldSelf.spec.training.largestComponent) && (!has(self.spec.training.largestComponent) || self.spec.training.largestComponent
-            == oldSelf.spec.training.largestComponent)) && (has(self.spec.training.updateRms) == has(oldSelf.spec.training.updateRms)
-            && (!has(self.spec.training.updateRms) || self.spec.training.updateRms == oldSelf.spec.training.updateRms)) &&
-            (has(self.spec.training.fitWindows) == has(oldSelf.spec.training.fitWindows) && (!has(self.spec.training.fitWindows)
-            || self.spec.training.fitWindows == oldSelf.spec.training.fitWindows)) && (has(self.spec.training.predictionChecks)
-            == has(oldSelf.spec.training.predictionChecks) && (!has(self.spec.training.predictionChecks) || self.spec.training.predictionChecks
-            == oldSelf.spec.training.predictionChecks)) && (has(self.spec.training.coarseProfile) == has(oldSelf.spec.training.coarseProfile)
-            && (!has(self.spec.training.coarseProfile) || self.spec.training.coarseProfile == oldSelf.spec.training.coarseProfile))
-            && (has(self.spec.training.penalties) == has(oldSelf.spec.training.penalties) && (!has(self.spec.training.penalties)
-            || self.spec.training.penalties == oldSelf.spec.training.penalties)) && (has(self.spec.training.imageSizeRange)
-            == has(oldSelf.spec.training.imageSizeRange) && (!has(self.spec.training.imageSizeRange) || self.spec.training.imageSizeRange
-            == oldSelf.spec.training.imageSizeRange)))) && (has(self.spec.rounds) == has(oldSelf.spec.rounds) && (!has(self.spec.rounds)
-            || (has(self.spec.rounds.count) == has(oldSelf.spec.rounds.count) && (!has(self.spec.rounds.count) || self.spec.rounds.count
-            == oldSelf.spec.rounds.count)) && (has(self.spec.rounds.patience) == has(oldSelf.spec.rounds.patience) && (!has(self.spec.rounds.patience)
-            || self.spec.rounds.patience == oldSelf.spec.rounds.patience)) && (has(self.spec.rounds.quorum) == has(oldSelf.spec.rounds.quorum)
+            == oldSelf.spec.training.largestComponent)) && (has(self.spec.training.componentShare) == has(oldSelf.spec.training.componentShare)
+            && (!has(self.spec.training.componentShare) || self.spec.training.componentShare == oldSelf.spec.training.componentShare))
+            && (has(self.spec.training.updateRms) == has(oldSelf.spec.training.updateRms) && (!has(self.spec.training.updateRms)
+            || self.spec.training.updateRms == oldSelf.spec.training.updateRms)) && (has(self.spec.training.fitWindows) ==
+            has(oldSelf.spec.training.fitWindows) && (!has(self.spec.training.fitWindows) || self.spec.training.fitWindows
+            == oldSelf.spec.training.fitWindows)) && (has(self.spec.training.predictionChecks) == has(oldSelf.spec.training.predictionChecks)
+            && (!has(self.spec.training.predictionChecks) || self.spec.training.predictionChecks == oldSelf.spec.training.predictionChecks))
+            && (has(self.spec.training.coarseProfile) == has(oldSelf.spec.training.coarseProfile) && (!has(self.spec.training.coarseProfile)
+            || self.spec.training.coarseProfile == oldSelf.spec.training.coarseProfile)) && (has(self.spec.training.penalties)
+            == has(oldSelf.spec.training.penalties) && (!has(self.spec.training.penalties) || self.spec.training.penalties
+            == oldSelf.spec.training.penalties)) && (has(self.spec.training.imageSizeRange) == has(oldSelf.spec.training.imageSizeRange)
+            && (!has(self.spec.training.imageSizeRange) || self.spec.training.imageSizeRange == oldSelf.spec.training.imageSizeRange))))
+            && (has(self.spec.rounds) == has(oldSelf.spec.rounds) && (!has(self.spec.rounds) || (has(self.spec.rounds.count)
+            == has(oldSelf.spec.rounds.count) && (!has(self.spec.rounds.count) || self.spec.rounds.count == oldSelf.spec.rounds.count))
+            && (has(self.spec.rounds.patience) == has(oldSelf.spec.rounds.patience) && (!has(self.spec.rounds.patience) ||
+            self.spec.rounds.patience == oldSelf.spec.rounds.patience)) && (has(self.spec.rounds.quorum) == has(oldSelf.spec.rounds.quorum)
             && (!has(self.spec.rounds.quorum) || self.spec.rounds.quorum == oldSelf.spec.rounds.quorum)) && (has(self.spec.rounds.minSites)
             == has(oldSelf.spec.rounds.minSites) && (!has(self.spec.rounds.minSites) || self.spec.rounds.minSites == oldSelf.spec.rounds.minSites))
             && (has(self.spec.rounds.deadline) == has(oldSelf.spec.rounds.deadline) ? !has(self.spec.rounds.deadline) || self.spec.rounds.deadline

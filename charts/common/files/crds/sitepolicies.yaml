@@ -1356,6 +1356,15 @@ spec:
                                       type: number
                                       minimum: 0
                                       maximum: 1
+                                  twoSidedAxes:
+                                    type: array
+                                    description: Axes along which it occurs on each side of the scan's middle, in a quarter
+                                      of the patients who have it and in at least minCases
+                                    maxItems: 3
+                                    items:
+                                      type: integer
+                                      minimum: 0
+                                      maximum: 2
                             overlapping:
                               type: boolean
                               description: Whether a voxel can have several labels

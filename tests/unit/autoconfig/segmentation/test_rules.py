@@ -14,7 +14,6 @@ from tests.unit.autoconfig.factories import channel, job_spec, named, plan_for, 
 
 from fedward_autoconfig import ConfigurationError, configure
 from fedward_autoconfig.programs import configure_program
-from fedward_autoconfig.segmentation.sides import sided_axes
 from fedward_protocol.datasets.statistics import LabelStatistics
 
 CT = site((512, 512, 300), (0.8, 0.8, 1.5), channels=["ct"])
@@ -121,27 +120,8 @@ def test_given_modalities_select_and_order_the_channels():
     assert [each.method for each in plan.training.normalization] == ["zscore", "window"]
 
 
-@pytest.mark.parametrize(
-    ("names", "axes"),
-    [
-        ("kidney_left,Parotid_R,LKidney,lungRt,LEFTLUNG,LV,Niere links,rein droit,riñón izquierdo,rene sx", {0}),
-        ("höger njure,sağ böbrek,nerka lewa,левая почка,правый,左肾,右腎,왼쪽 신장,الكلية اليسرى,δεξιός", {0}),
-        ("Anterior,corne postérieure,Vorderhorn,передний рог,后叶", {1}),
-        ("upper jaw,Unterkiefer,lobe supérieur,нижняя доля", {2}),
-        ("lung_upper_lobe_left,RUL,右上叶", {0, 2}),
-        ("liver,tumour,rectum,bright lesion,infarct,antrum,前列腺,печень,Leber", set()),
-    ],
-)
-def test_names_of_sides_are_recognised(names, axes):
-    assert {name: sided_axes([name]) for name in names.split(",")} == dict.fromkeys(names.split(","), axes)
-
-
-def test_sided_labels_are_never_mirrored():
+def test_only_a_long_training_mirrors_whole_volumes():
     assert plan_for(site()).training.mirror == (0, 1, 2)
-    assert plan_for(site(labels=["左肾"])).training.mirror == (1, 2)
-    assert plan_for(site(), site(cases=1, sided_axes=[1])).training.mirror == (0, 2)
-    assert plan_for(site((99, 99))).training.mirror == (0, 1)
-    assert plan_for(site((99, 99), labels=["upper lip"])).training.mirror == ()
     assert plan_for(site(), effort="quick").training.mirror == ()
 
 

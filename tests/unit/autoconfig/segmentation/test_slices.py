@@ -6,6 +6,7 @@ from tests.unit.autoconfig.factories import job_spec, named, plan_for, site
 from tests.unit.autoconfig.segmentation.factories import PICTURES, THICK, lesion, quick
 
 from fedward_autoconfig import ConfigurationError, configure
+from fedward_protocol.datasets.statistics import LabelStatistics
 
 RADIOGRAPHS = site((600, 400), (0.5, 0.5), labels=[lesion()])
 
@@ -93,7 +94,8 @@ def test_a_3d_network_on_parts_of_scans_gets_context_augmentation_and_background
 
 def test_predictions_are_mirrored_only_if_training_crops_are():
     assert quick(THICK).model.network.args["mirror_axis"] == 0
-    assert "mirror_axis" not in quick(site((600, 400), labels=["left lung"])).model.network.args
+    lung = LabelStatistics(name="lung", value=1, two_sided_axes=[1])
+    assert "mirror_axis" not in quick(site((600, 400), labels=[lung])).model.network.args
 
 
 def test_a_thin_label_keeps_a_finer_grid():
@@ -189,7 +191,10 @@ def test_a_run_of_the_usual_size_evaluates_at_least_five_trained_models(data):
 
 
 def test_slices_with_sided_labels_are_not_mirrored_for_that_reason():
-    sites = [site((256, 256, 30), (1, 1, 5), labels=["left kidney", "right kidney"])]
+    sites = [site((256, 256, 30), (1, 1, 5), labels=[LabelStatistics(name="kidney", value=1, two_sided_axes=[1, 2])])]
     made = configure(named(sites), job_spec(sites), effort="quick")
     (choice,) = (each for each in made.choices if each.field == "training.mirror")
-    assert (choice.value, choice.reason) == ([], "left-right mirroring could swap labels that belong to one side")
+    assert (choice.value, choice.reason) == (
+        [],
+        "the masks do not show each label on both sides of the left-right axis",
+    )

@@ -46,7 +46,7 @@ def deliver(folder, network, training):
     if network.row.is_probe:
         published(DINOV2_SMALL)
     else:
-        training = training | {"largestComponent": ["spleen", "kidney"]}
+        training = training | {"largestComponent": ["spleen", "kidney"], "componentShare": 0.5}
     plan = models.organ_plan(values=VALUES, activation="softmax", **training)
     plan = plan.model_copy(update={"model": Model(network=network)})
     tensors = read_tensors(agent.create_model(plan, folder))

@@ -104,6 +104,48 @@ def test_an_evaluation_does_not_claim_to_have_asked_for_the_largest_component(tm
     assert "component of lesion, as in the job that trained it" in (run / "model-card.md").read_text()
 
 
+@pytest.mark.parametrize(
+    ("share", "kept", "activation"), [(0.5, 2, "sigmoid"), (0.5, 2, "softmax"), (None, 1, "softmax")]
+)
+def test_a_second_lesion_of_comparable_size_stays_in_predictions_and_in_the_bundle(share, kept, activation, tmp_path):
+    """The network marks what is bright, which is three lesions with 100 %, 87 % and 13 % of the largest one's size."""
+    lesions = np.zeros((3, 32, 32, 4), bool)
+    lesions[0, 2:10, 2:10] = lesions[1, 20:28, 20:27] = lesions[2, 2:4, 24:28] = True
+    scan = tmp_path / "scan.nii.gz"
+    folders.save(scan, (100 + 100 * lesions.any(axis=0)).astype(np.float32), np.eye(4))
+    training = {"patch": [32, 32, 4], "activation": activation, "largestComponent": ["lesion"], "componentShare": share}
+    plan = folders.a_plan(
+        model={"network": {"name": "UNet", "args": UNET["args"] | {"strides": [1], "kernel_size": 1, "norm": None}}},
+        data={"dataset": "lesions", "modalities": ["MR"], "regions": {"lesion": ["lesion"]}},
+        training=training,
+    )
+    tensors = read_tensors(agent.create_model(plan, tmp_path))
+    for name, values in tensors.items():
+        is_kernel = values.ndim == 5
+        tensors[name] = np.zeros_like(values)
+        if is_kernel:  # each layer passes its last channel on
+            tensors[name][(-1, -1, *(side // 2 for side in values.shape[2:]))] = 1
+        elif name.endswith(".A.weight"):
+            tensors[name][:] = 1
+    write_tensors(tmp_path / "model", tensors | {LARGEST_COMPONENT_VOTES: np.ones(1, np.float32)})
+    run = models.deliver(tmp_path / "run", plan, tmp_path / "model")
+
+    assert models.predict(run, scan, "--out", tmp_path / "out") == 0
+
+    expected = lesions[:kept].any(axis=0)
+    assert np.array_equal(models.voxels(tmp_path / "out/scan.nii.gz"), expected)
+    assert np.array_equal(models.voxels(plain_monai(run / "bundle", [scan])).squeeze(), expected)
+
+
+def test_a_site_votes_on_the_rule_that_its_plan_has():
+    from fedward_imaging.segmentation.ballot import Ballot
+
+    ballot = Ballot(models.organ_plan(largestComponent=["spleen"], componentShare=0.5), patients=2)
+    truth = np.array([1, 1, 1, 0, 1, 1, 0, 0], bool)
+    ballot.add("spleen", truth, np.array([1, 1, 1, 0, 1, 1, 0, 1], bool), np.ones(8, bool))
+    assert ballot.gains["spleen"] == pytest.approx(1 - 10 / 11)
+
+
 def test_the_hub_averages_votes_without_momentum(tmp_path):
     from fedward_protocol.plan import FedAvgM
     from fedward_protocol.tensors import TensorFile

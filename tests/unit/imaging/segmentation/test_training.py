@@ -191,12 +191,13 @@ def test_settings_that_contradict_each_other_are_refused_at_the_hub(training, me
         (["liver", "spleen"], {}, (0, 1, 2)),
         (["kidney_left", "kidney_right"], {}, (1, 2)),
         (["Anterior", "Posterior"], {}, (0, 2)),
+        (["右上叶"], {}, (1,)),
         (["lung_left", "lung_right"], {"patch": [16, 16]}, ()),
         (["kidney_left", "kidney_right"], {"mirror": [0]}, (0,)),
         (["liver"], {"mirror": []}, ()),
     ],
 )
-def test_sided_labels_are_not_mirrored_unless_the_job_asks(labels, training, axes):
+def test_a_stored_plan_without_axes_mirrors_as_its_release_did(labels, training, axes):
     from fedward_autoconfig.segmentation.sides import mirrored_axes
 
     assert mirrored_axes(a_plan(labels, **training)) == axes
