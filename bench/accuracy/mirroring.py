@@ -22,6 +22,7 @@ import torch
 
 from bench import Row
 from bench.accuracy.data_sets import with_patients
+from bench.accuracy.recipes import SMALL_GRIDS
 from bench.accuracy.simulation import federate
 from fedward_autoconfig.spec.draft import Draft
 from fedward_imaging.components import main_components
@@ -47,9 +48,13 @@ class Study:
     settings: Mapping[str, object] = field(default_factory=dict)
 
 
+_SMALL_HIPPOCAMPUS = {"training.spacing": [2, 2, 2], "training.patch": [16, 24, 16], "training.localSteps": 125}
+_SMALL_HIPPOCAMPUS |= {"data.validationFraction": 0.5}
 STUDIES = {
     "hippocampus": Study("hippocampus", "full", 12, ["02", "0", "none"]),
     "hippocampus-quick": Study("hippocampus", "quick", 12, ["02", "0", "none"]),
+    "hippocampus-small": Study("hippocampus", "quick", 12, ["02", "0"], _SMALL_HIPPOCAMPUS),
+    "heart-small": Study("heart", "quick", 12, ["none"], {**SMALL_GRIDS["heart"], "training.localEpochs": 3}),
     "heart": Study("heart", "full", 20, ["12", "none"]),
     "glioblastoma": Study("glioblastoma", "full", 16, ["012", "0", "none"]),
     "head-neck": Study("head-neck", "quick", 32, ["none"]),

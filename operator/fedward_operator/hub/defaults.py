@@ -60,7 +60,7 @@ def _component_share(spec: FederatedJobSpec, capabilities: Capabilities) -> floa
     training = spec.training
     if training.component_share is not None or not (training.largest_component and spec.rounds.count):
         return training.component_share  # an evaluation keeps the rule of its model
-    if spec.image or capabilities.is_ruled_out(Capability.COMPONENT_SHARE):
+    if capabilities.is_ruled_out(Capability.COMPONENT_SHARE):
         return None  # a trainer of the last release cannot read the field
     return COMPONENT_SHARE
 

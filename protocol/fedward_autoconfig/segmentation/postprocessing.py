@@ -22,7 +22,7 @@ def choose_postprocessing(draft: Draft, pool: CombinedStatistics) -> None:
         return
     if draft.get("evaluation.noise") is not None:
         return
-    if not draft.can_use(Capability.COMPONENT_SHARE) or draft.get("image"):
+    if not draft.can_use(Capability.COMPONENT_SHARE):
         return  # a trainer of the last release would erase a second lesion of any size
     regions = draft.get("data.regions") or {}
     if single := [region for region, labels in regions.items() if _is_always_one_piece(labels, pool)]:

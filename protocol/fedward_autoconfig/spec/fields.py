@@ -43,7 +43,6 @@ NETWORK_ARGUMENTS = frozenset(
 
 _SHARED_SECTIONS = ("aggregation", "data", "evaluation", "privacy", "seed", "study", "training", "transport")
 _ONLY_IN_JOBS = (
-    "image",
     "model.auto",
     "model.auto.patients",
     "model.auto.scanSize",

@@ -6,7 +6,8 @@ from fedward_protocol.datasets.statistics import LabelStatistics
 
 
 def lesion(name="lesion", value=1, **changes):
-    return LabelStatistics(**{"name": name, "value": value, "cases": 40, "one_piece": True, "thickness": 40} | changes)
+    usual = {"cases": 40, "one_piece": True, "thickness": 40, "two_sided_axes": (0, 1, 2)}
+    return LabelStatistics(name=name, value=value, **usual | changes)
 
 
 THICK = site((256, 256, 24), (0.9, 0.9, 5), labels=[lesion()])

@@ -125,7 +125,6 @@ def test_a_job_without_statistics_mirrors_only_what_it_names(fields, mirror):
         ({"training": {"componentShare": 1}}, ("lesion",), 1),
         (BY_HAND | {"training": {"largestComponent": ["lesion"]}}, ("lesion",), 0.5),
         ({"versions": ["0.13.0"]}, None, None),
-        ({"image": "example.org/trainer@sha256:" + "0" * 64}, None, None),
         (BY_HAND | {"training": {"largestComponent": ["lesion"]}, "versions": ["0.13.0"]}, ("lesion",), None),
     ],
 )
