@@ -49,6 +49,7 @@ class Capability(Enum):
     NO_CHANNELS = Requirement(Release(0, 14), "no channels or labels", "lacksChannels", is_in_jobs=False)
     SUMMED_TESTS = Requirement(Release(0, 14), "a sum of the tests", "sumsTests", is_in_jobs=False)
     SMALL_TEST = Requirement(Release(0, 14), "a small test", "data.smallTest", is_used=bool)
+    COMPONENT_SHARE = Requirement(Release(0, 14), "a rule for further components", "training.componentShare")
     # Without a field, because a job waits for this one instead of being refused.
     SECURE_SUM = Requirement(Release(0, 14), "secure aggregation")
 
