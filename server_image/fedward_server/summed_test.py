@@ -5,7 +5,7 @@ from __future__ import annotations
 import numpy as np
 
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.scores.summed_test import WORD, SumLayout
+from fedward_protocol.scores.summed_test import WORD, layout_of_sum
 from fedward_protocol.secure_sum.total import Total, shares_for
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
@@ -51,7 +51,7 @@ def read_post(
         if earlier and (site not in earlier or not set(earlier) <= set(state.plan.training_sites)):
             raise RefusedError(Reason.MALFORMED, "an earlier sum that the plan does not allow")
         return events.TestReady(at=now, site=site, earlier=earlier)
-    if post.is_out or (post.step == Step.MASK and len(post.data) != SumLayout(state.plan).nbytes):
+    if post.is_out or (post.step == Step.MASK and len(post.data) != layout_of_sum(state.plan).nbytes):
         return events.SumLeft(at=now, site=site)
     return events.SumPosted(at=now, site=site, step=post.step, data=post.data)
 
@@ -60,7 +60,7 @@ def open_sum(state: JobState, now: float) -> events.TestSumEnded:
     """Return the event with the total, once all members have revealed their shares."""
     assert state.best is not None, "a test has a model"
     summing = state.test_sum
-    layout = SumLayout(state.plan)
+    layout = layout_of_sum(state.plan)
     vectors = {site: np.frombuffer(data, np.uint8) for site, data in summing.posts_of(Step.MASK).items()}
     released = tuple(sorted(summing.ready))
     try:

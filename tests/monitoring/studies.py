@@ -18,7 +18,7 @@ from fedward_node.gateway.scores.evaluations import release
 from fedward_node.gateway.scores.summands import Contribution
 from fedward_node.trainer.evaluations import Evaluations
 from fedward_node.trainer.program import Result
-from fedward_protocol.scores.summed_test import SumLayout
+from fedward_protocol.scores.summed_test import layout_of_sum
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
 from fedward_server.messages import read_metrics, read_report, read_summaries
@@ -135,7 +135,7 @@ class Study(Job):
             for site, (given, clear) in forms.items()
         }
         aside = sum(part.aside() for part in parts.values())
-        layout = SumLayout(self.plan)
+        layout = layout_of_sum(self.plan)
         total = layout.decode(sum(layout.encode(part.summand(site, SITES, aside)) for site, part in parts.items()), {})
         total.members.extend(SITES)
         return total

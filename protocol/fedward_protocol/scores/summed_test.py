@@ -11,7 +11,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import astuple, dataclass, replace
 from enum import StrEnum
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 
@@ -100,14 +100,19 @@ class Summand(NamedTuple):
     withheld: frozenset[Figure]
 
 
+@dataclass(frozen=True, slots=True)
 class SumLayout:
-    """The figures of a job's summed test, in the order in which its vector has them."""
+    """The figures of a job's summed test, in the order in which its vector has them.
 
-    def __init__(self, plan: Plan) -> None:
-        self._plan = plan
-        of_task = _of_classifier(plan) if plan.data.has_classes else _of_segmentation(plan)
-        self.figures = [*of_task, *_of_patients(plan)]
-        self.nbytes = 2 * WORD.itemsize * sum(figure.size + 1 for figure in self.figures)
+    `lesion_definition` is that of a segmentation's lesion-wise scores, and otherwise 0.
+    """
+
+    figures: tuple[Figure, ...]
+    lesion_definition: int = 0
+
+    @property
+    def nbytes(self) -> int:
+        return 2 * WORD.itemsize * sum(figure.size + 1 for figure in self.figures)
 
     def numbers_of(self, summaries: Summaries, patients: CountsBySplit) -> Numbers:
         """Return the numbers of each figure that a site's test has."""
@@ -145,7 +150,7 @@ class SumLayout:
         whole, fractions = words.view("<i8").reshape(2, -1)
         remaining = iter((whole + fractions / _FRACTION).tolist())
         total = pb.TestTotal()
-        scores: dict[str, dict[str, Moments | Histogram | MarkedSizes]] = defaultdict(dict)
+        scores: dict[str, Any] = defaultdict(dict)
         subgroups = []
         for figure in self.figures:
             numbers = [next(remaining) for _ in range(figure.size)]
@@ -160,9 +165,7 @@ class SumLayout:
             elif any(numbers) and not sites:
                 scores[figure.kind][figure.name] = _read_score(figure, numbers, thresholds)
 
-        summaries = Summaries(subgroups=tuple(subgroups), **scores)  # type: ignore[arg-type]
-        if not self._plan.data.has_classes:
-            summaries = replace(summaries, lesion_definition=LESION_DEFINITION)
+        summaries = Summaries(subgroups=tuple(subgroups), lesion_definition=self.lesion_definition, **scores)
         summaries.check_values()
         total.summaries.CopyFrom(summaries.message())
         return total
@@ -176,7 +179,14 @@ class SumLayout:
             elif figure.kind is Kind.MARKED_SIZES and figure.name in summaries.marked_sizes:
                 if summaries.marked_sizes[figure.name].smallest != thresholds.get(figure.name, ANY_SIZE):
                     return False
-        return summaries.lesion_definition in (0, LESION_DEFINITION)
+        return summaries.lesion_definition in (0, self.lesion_definition)
+
+
+def layout_of_sum(plan: Plan) -> SumLayout:
+    """Return the layout of a job's summed test."""
+    if plan.data.has_classes:
+        return SumLayout((*_of_classifier(plan), *_of_patients(plan)))
+    return SumLayout((*_of_segmentation(plan), *_of_patients(plan)), LESION_DEFINITION)
 
 
 def summaries_of(total: pb.TestTotal) -> Summaries:

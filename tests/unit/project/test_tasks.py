@@ -157,14 +157,14 @@ def with_readers(names):
     return names
 
 
-def test_the_aggregator_never_reads_the_task_and_reads_the_targets_only_for_thresholds_and_counts():
+def test_the_aggregator_reads_task_and_targets_only_for_thresholds_counts_and_the_layout_of_the_summed_test():
     paths = ROOT.glob("server_image/fedward_server/**/*.py")
     used = {name for path in paths for name in used_names(ast.parse(path.read_text()))}
 
-    assert not used & with_readers({"task", "fedward_protocol.tasks"})
+    assert used & with_readers({"task", "fedward_protocol.tasks"}) == {"layout_of_sum"}
     # It chooses and sends thresholds for any job with classes, also that of a training program.
     # The plan's classes also limit how many counts of patients a site can put into the journal.
-    assert used & with_readers({"targets"}) == {"given_thresholds", "has_classes", "read_counts"}
+    assert used & with_readers({"targets"}) == {"given_thresholds", "has_classes", "read_counts", "layout_of_sum"}
 
 
 @pytest.mark.parametrize("task", TASKS.values(), ids=TASKS)

@@ -26,7 +26,7 @@ from fedward_protocol.plan import Plan
 from fedward_protocol.plan.rounds import FEWEST_SUMMANDS
 from fedward_protocol.scores.presence import name_of
 from fedward_protocol.scores.summaries import Summaries
-from fedward_protocol.scores.summed_test import WHOLE_TEST, WORD, Figure, Kind, SumLayout, Summand
+from fedward_protocol.scores.summed_test import WHOLE_TEST, WORD, Figure, Kind, Summand, layout_of_sum
 from fedward_protocol.secure_sum.masks import Words
 from fedward_protocol.splits import Split
 from fedward_protocol.wire import federation_pb2 as pb
@@ -52,7 +52,7 @@ class Contribution:
     def __init__(
         self, received: pb.Summaries, clear: pb.Summaries, patients: CountsBySplit, allowance: Allowance, plan: Plan
     ) -> None:
-        self.layout = SumLayout(plan)
+        self.layout = layout_of_sum(plan)
         given = Summaries.read(received)
         small_gains = Summaries.read(pb.Summaries(gains=received.small_gains))
         small_gains.check(given.moments)

@@ -24,7 +24,7 @@ from fedward_protocol.classifier import scored_classes
 from fedward_protocol.datasets.patient_counts import PatientCounts
 from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.scores.summaries import Summaries
-from fedward_protocol.scores.summed_test import SumLayout, Summand
+from fedward_protocol.scores.summed_test import Summand, layout_of_sum
 from fedward_protocol.splits import Split
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -37,7 +37,7 @@ MIN_CASES = 5
 def study(out, sites=SITES, members=tuple(SITES), *, has_total=True):
     """Return the report of a job whose `members` have summed their tests, and each site's labels and probabilities."""
     plan = plan_of(sites, [{"name": "diagnosis", "classes": CLASSES}], sendsCountsAndSizes=True)
-    layout = SumLayout(plan)
+    layout = layout_of_sum(plan)
     random = np.random.default_rng(0)
     drawn = {site: draw(random, counts, ()) for site, counts in sites.items()}
     vectors, tests, statuses = [], [], []

@@ -22,7 +22,7 @@ import fedward
 from fedward_protocol.job_token import EvaluationLimits
 from fedward_protocol.reasons import Reason
 from fedward_protocol.scores.overall import WITHHELD
-from fedward_protocol.scores.summed_test import WORD, SumLayout, Summand, summaries_of
+from fedward_protocol.scores.summed_test import WORD, Summand, layout_of_sum, summaries_of
 from fedward_protocol.secure_sum.total import shares_for
 from fedward_server import events
 
@@ -407,7 +407,7 @@ async def test_the_job_completes_with_main_scores_if_a_member_spoils_the_opened_
 
 
 async def test_the_job_completes_if_a_members_negative_counts_cancel_those_of_the_others(federation):
-    figures = SumLayout(federation.plan).figures
+    figures = layout_of_sum(federation.plan).figures
     place = [figure.name for figure in figures].index("melanoma")
     first_range = sum(figure.size + 1 for figure in figures[:place]) + 3
 
@@ -431,7 +431,7 @@ async def test_the_audit_log_has_each_cell_and_the_members_before_the_masked_vec
     assert all(record["members"] == records["east"]["members"] for record in records.values())
     assert records["east"]["cells"]["patients test diagnosis"] == [7, 2, 11]
     # The records alone give the whole total.
-    layout = SumLayout(federation.plan)
+    layout = layout_of_sum(federation.plan)
     figures = [each for each in layout.figures if each.title in records["east"]["cells"]]
     cells = {each: np.sum([own["cells"][each.title] for own in records.values()], 0).tolist() for each in figures}
     recorded = layout.decode(layout.encode(Summand(cells, frozenset())), {})
