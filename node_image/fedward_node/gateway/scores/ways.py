@@ -6,6 +6,7 @@ test again, and a later job can test the same model. So the records are never de
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -29,7 +30,7 @@ class Way(Record):
 
 
 class Ways:
-    """Stores a `Way` for each model and plan in a gateway's state."""
+    """Stores a `Way` for each model and job in a gateway's state."""
 
     def __init__(self, state: Path) -> None:
         self._folder = state / "tested"
@@ -59,4 +60,6 @@ class Ways:
             raise ValueError("the test has left before, in the clear or in another sum")
 
     def _path(self, token: JobToken, model_digest: bytes) -> Path:
-        return self._folder / f"{model_digest.hex()}.{token.plan_digest}.way"
+        # By job, not by plan: a run with added rounds can keep its model, and then repeats the sum.
+        job = hashlib.sha256(token.job.uid.encode()).hexdigest()[:32]
+        return self._folder / f"{model_digest.hex()}.{job}.way"

@@ -4,6 +4,7 @@ The gateways reach the aggregator through a relay, in which a test reads, holds 
 """
 
 import asyncio
+import shutil
 import math
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import replace
@@ -294,6 +295,16 @@ class Federation:
         """Start another job that tests the same model."""
         await self.stop_hub()
         self.plan = self.plan.model_copy(update={"job": self.plan.job.model_copy(update={"uid": "9876543210"})})
+        for hospital in self:
+            hospital.plan = self.plan
+        await self.start_hub()
+
+    async def change_plan(self):
+        """Give the job another plan with the same final model, as a local run with added rounds can."""
+        await self.stop_hub()
+        for path in (self.folder / f"{self.plan.job.uid}-0", *self.folder.rglob("plan-digests")):
+            shutil.rmtree(path)
+        self.plan = self.plan.model_copy(update={"active_deadline_s": 1e6})
         for hospital in self:
             hospital.plan = self.plan
         await self.start_hub()

@@ -202,6 +202,13 @@ async def test_a_restored_hub_gets_no_sum_of_other_members_and_then_only_main_sc
     assert all(answer.sum.is_out for hospital in federation for answer in hospital.answers(Step.KEYS))
 
 
+async def test_a_continued_run_that_keeps_its_model_repeats_the_sum(federation):
+    first, _ = await federation.run()
+    await federation.change_plan()
+    total, _ = await federation.run()
+    assert total == first
+
+
 async def test_a_restored_hub_that_lacks_a_member_makes_no_smaller_sum(federation):
     await federation.run()
     await federation.restore_hub()
