@@ -4,8 +4,8 @@ The gateways reach the aggregator through a relay, in which a test reads, holds 
 """
 
 import asyncio
-import shutil
 import math
+import shutil
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import replace
 from datetime import UTC, datetime
