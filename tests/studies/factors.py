@@ -56,7 +56,7 @@ class Study:
     @property
     def has_policies(self):
         """Whether the hospitals have default policies. Otherwise their folders are given with `--site`."""
-        return self.protection != "open"
+        return self.protection not in ("open", "opensecure")
 
     @property
     def has_noise(self):

@@ -75,6 +75,7 @@ _WITH_RARE_FINDINGS = {
 }
 PROTECTIONS = {
     "secure": {"aggregation.secure": True},
+    "opensecure": {"aggregation.secure": True},  # no value of the factor, but the reference of "secure"
     "partial": {"privacy.filters": [{"name": "percentile", "keep": 0.4}]},
     "noise": {"privacy.filters": [{"name": "gaussianNoise", "maxNorm": 1, "multiplier": 0.1}]},
     "private": {"training.differentialPrivacy": {"targetEpsilon": 8}},

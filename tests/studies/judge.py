@@ -207,7 +207,8 @@ class Run:
     def _reported_scores(self):
         """Return the exact scores of the judged split, each with the sites that it covers."""
         scores = [each for each in self._result["scores"] if each["split"] == self._split and not each["hasNoise"]]
-        released = sorted({each["site"] for each in scores} - {""})
+        members = self._result.get("summedTest", {}).get("members", ()) if self._split == "test" else ()
+        released = sorted({each["site"] for each in scores}.union(members) - {""})
         reported = []
         for score in scores:
             if score["metric"] in ("auc", "dice", "dice_present") and score["statistic"] in _AVERAGES:
@@ -221,7 +222,8 @@ class Run:
             is_mixed = score["metric"] != "dice_present"
             groups = [[site] for site in sites] if score["statistic"] == "mean of sites" else [sites]
             true = np.mean([self._true_score(group, label, counts_false_positives=is_mixed) for group in groups])
-            if not abs(score["value"] - true) <= _ROUNDING + (score["binningError"] or 0):
+            rounded_at_site = 0.5 * 10 ** -score["digits"] if "digits" in score else 0
+            if not abs(score["value"] - true) <= _ROUNDING + (score["binningError"] or 0) + rounded_at_site:
                 name = f"{score['metric']} {score['label']}".strip()
                 yield f"The {name} of {sites} is reported as {score['value']:.3f}, but the model has {true:.3f}."
 

@@ -75,6 +75,22 @@ def lacking_figures(out, reference):
     return {name for name, _ in _overall_figures(reference) - _overall_figures(out)}
 
 
+def unequal_test_figures(out, reference):
+    """Yield each overall test score whose counts differ from the reference's, or whose value does if it is exact."""
+    found, expected = (_overall_test_scores(folder) for folder in (out, reference))
+    for key in found.keys() & expected.keys():
+        names = ["patients", "cases"] + ["value"] * (found[key]["binningError"] is None)
+        own, other = ([scores[key][name] or 0 for name in names] for scores in (found, expected))
+        if not np.allclose(own, other, rtol=0, atol=1e-6):
+            yield f"{key} has {own} instead of {other} as its {names}."
+
+
+def _overall_test_scores(out):
+    scores = json.loads((out / "result.json").read_text())["scores"]
+    overall = (each for each in scores if (each["split"], each["site"]) == ("test", ""))
+    return {(each["metric"], each["label"], each["statistic"]): each for each in overall}
+
+
 def _overall_figures(out):
     """Return name and label of each figure that a run's report has for all hospitals together."""
     result = json.loads((out / "result.json").read_text())

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from tests.studies.factors import FACTORS, FIXED, REFUSED, Study, read_array, study_of
 from tests.studies.judge import faults_of
-from tests.studies.reference import differences, lacking_figures
+from tests.studies.reference import differences, lacking_figures, unequal_test_figures
 from tests.studies.running import runner_in
 
 pytestmark = [pytest.mark.thorough, pytest.mark.torch, pytest.mark.linux]
@@ -35,6 +35,8 @@ LACKING = {
     },
     Study("finetuned"): set(),
     Study("program"): set(),
+    Study("head", protection="secure", findings="three"): {"test auc_within_sites"},
+    Study("ct", protection="secure", findings="three"): set(),
 }
 """The studies that are compared with their run under `--site`, each with the figures that only that run reports."""
 MAY_LACK = {
@@ -72,8 +74,16 @@ def test_default_policies_keep_exactly_the_listed_figures_of_the_reference_back(
     assert lacking_figures(out, reference) - MAY_LACK.get(study, set()) == LACKING[study]
 
 
+@pytest.mark.parametrize("study", [each for each in LACKING if each.protection == "secure"], ids=str)
+def test_a_summed_test_has_the_counts_and_means_of_the_reference(runner, study):
+    found = list(unequal_test_figures(*outputs_with_reference(runner, study)))
+
+    assert not found, "\n".join(found)
+
+
 def outputs_with_reference(runner, study):
-    folders = [runner.run(each) for each in (study, replace(study, protection="open"))]
+    reference = replace(study, protection="opensecure" if study.protection == "secure" else "open")
+    folders = [runner.run(each) for each in (study, reference)]
     for folder in folders:
         assert (folder / "exit-code").read_text() == "0", (folder / "printed.txt").read_text()
     return [folder / "out" for folder in folders]

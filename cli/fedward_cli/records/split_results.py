@@ -17,6 +17,7 @@ from fedward_protocol.plan.evaluation import AUC
 from fedward_protocol.scores.estimates.histograms import Histogram
 from fedward_protocol.scores.estimates.rounding import MAIN_DIGITS
 from fedward_protocol.scores.overall import WITHHELD
+from fedward_protocol.scores.presence import DICE_PRESENT, FALSE_ALARMS, name_of
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -74,7 +75,8 @@ class SplitResults:
         has_classes = rule is not None and len(rule.labels) > 1
         for part in parts.values():
             for site, sent in part.main_scores.items():
-                self.scores += _rounded_scores(split, site, sent, has_classes=has_classes)
+                own = list(_rounded_scores(split, site, sent, has_classes=has_classes))
+                self.scores += [*own, *_unmixed_gains(own, part)]
 
     def heterogeneity(self) -> list[Heterogeneity]:
         """Return how the sites differ; nothing with a total, whose members' rounded scores have no exact variances."""
@@ -93,6 +95,15 @@ class SplitResults:
         """Return the released cells of the confusion matrices. Those of the total have no site."""
         cells = self._combined.mistakes()
         return [cell.model_copy(update={"site": ""}) if cell.site == TOTAL else cell for cell in cells]
+
+
+def _unmixed_gains(own: Iterable[Score], total: SiteEvaluation) -> Iterator[Score]:
+    """Yield a member's gains in the mixed Dice under their second name, if the total has no case without the region."""
+    sums = total.summaries.presence
+    for score in own:
+        is_drawn = name_of(DICE_PRESENT, score.label) in sums and name_of(FALSE_ALARMS, score.label) not in sums
+        if score.statistic == "gain" and is_drawn and not total.withheld:
+            yield score.model_copy(update={"metric": DICE_PRESENT})
 
 
 def _rounded_scores(split: Split, site: str, sent: Iterable[pb.MainScore], *, has_classes: bool) -> Iterator[Score]:

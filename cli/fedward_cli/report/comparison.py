@@ -336,6 +336,8 @@ def _row_name(score: Score, split: SplitScores) -> str:
 
 def _cases(scores: SplitScores) -> frozenset[tuple[str, int]]:
     def most(site: str) -> int:
+        if site in scores.summed:
+            return scores.tested_patients(site) or 0
         return max((score.cases or 0 for metric in scores.metrics if (score := scores.get(site, metric))), default=0)
 
     return frozenset((site, most(site)) for site in scores.sites)

@@ -1,10 +1,10 @@
-"""Show the figures that cover only some sites as theirs, and what is known of the members of a secure sum."""
+"""Show the figures that cover only some sites as theirs."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 
-from fedward_cli.records import Result, Score
+from fedward_cli.records import Score
 from fedward_cli.records.metrics import OF_SITES
 from fedward_cli.records.scores import PartialScore
 from fedward_cli.report import wording
@@ -53,9 +53,3 @@ def table(scores: Iterable[PartialScore], name_of: Callable[[str, str], str]) ->
         name = name_of(score.metric, score.label) + (", gain over training alone" if score.statistic == "gain" else "")
         rows.append([name, wording.figure(score), wording.size(score), listed(score.sites), listed(score.withheld_by)])
     return Table(["metric of some hospitals only", "value (95% CI)", "scored on", "only of", "withheld by"], rows)
-
-
-def tested_patients(result: Result, site: str) -> int | None:
-    """Return the number of test patients that a site has stated."""
-    counts = (count for each in result.sites if each.name == site for count in each.patients)
-    return next((each.patients for each in counts if (each.split, each.column) == ("test", "")), None)

@@ -216,9 +216,14 @@ class SplitScores:
     def size(self, site: str, scores: Iterable[Score | None]) -> str:
         """Return whom a site's scores cover. Rounded scores have no counts, so the whole test stands in."""
         if site in self.summed:
-            patients = partial.tested_patients(self._result, site)
+            patients = self.tested_patients(site)
             return wording.count(patients, self._result.counted) if patients else UNKNOWN
         return next((wording.size(score) for score in scores if score), UNKNOWN)
+
+    def tested_patients(self, site: str) -> int | None:
+        """Return the number of test patients that a site has stated."""
+        counts = (count for each in self._result.sites if each.name == site for count in each.patients)
+        return next((each.patients for each in counts if (each.split, each.column) == ("test", "")), None)
 
     def of_some_sites(self) -> Table:
         """Return a row for each partial score of the metrics that the split's tables show."""

@@ -6,7 +6,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from fedward_cli.records import Result, SiteResult, Split
-from fedward_cli.report.partial import tested_patients
 from fedward_cli.report.scoreboard import ALL_SITES, SplitScores
 from fedward_cli.report.table import UNKNOWN, Figure, Table
 from fedward_cli.report.wording import plural, split_term
@@ -125,8 +124,10 @@ def split_sizes(result: Result, board: list[SplitScores]) -> dict[str, dict[str,
         scores = scored.get(split)
         present = [site for site in sites if not is_left_out(site, result) or (scores and site.name in scores.sites)]
         columns[split] = {site.name: _held_out(site, scores, split) for site in present}
-        for site in scores.summed if scores else ():
-            columns[split][site] = _of_patients(tested_patients(result, site), [site], result)
+        if scores:
+            columns[split] |= {
+                site: _of_patients(scores.tested_patients(site), [site], result) for site in scores.summed
+            }
     return {name: groups for name, groups in columns.items() if groups}
 
 

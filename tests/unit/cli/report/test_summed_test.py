@@ -23,6 +23,8 @@ from fedward_node.trainer.evaluations import Evaluations
 from fedward_protocol.classifier import scored_classes
 from fedward_protocol.datasets.patient_counts import PatientCounts
 from fedward_protocol.datasets.traits import Trait
+from fedward_protocol.scores.estimates.means import summarise
+from fedward_protocol.scores.estimates.subgroups import SubgroupSums
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.scores.summed_test import Summand, layout_of_sum
 from fedward_protocol.splits import Split
@@ -198,3 +200,36 @@ def test_a_mean_of_rounded_sums_shows_only_the_digits_that_it_has(bound, shown):
     score = Score(split="test", metric="lesion_sensitivity", value=0.983, error_bound=bound)
 
     assert wording.figure(score) == shown
+
+
+def test_a_summed_segmentation_has_its_gain_and_marks_a_partial_subgroup(tmp_path):
+    random = np.random.default_rng(0)
+    dice = {site: random.uniform(0.5, 0.9, 8) for site in SITES}
+    everyone = np.concatenate(list(dice.values()))
+    sums, gains = summarise(everyone), summarise(everyone / 10)
+    women = SubgroupSums("sex", "female", "dice", summarise(everyone[:6]))
+    presence = {"dice_present": sums, "gain_dice_present": gains}
+    summaries = Summaries({"dice": sums}, gains={"dice": gains}, presence=presence, subgroups=(women,))
+    total = pb.TestTotal(members=sorted(SITES), model_digest=MODEL.digest, summaries=summaries.message())
+    total.withheld.add(kind="subgroups", name="dice", column="sex", value="female", sites=1)
+    history = [pb.Observation(status=pb.JobStatus(state="Completed", best=MODEL)), pb.Observation(test_total=total)]
+    for site, own in dice.items():
+        test = pb.Evaluation(model_digest=MODEL.digest, is_summed=True)
+        test.main_scores.add(metric="dice_present", value=round(own.mean(), 2))
+        test.main_scores.add(metric="dice", is_gain=True, value=round(own.mean() / 10, 2))
+        history.append(pb.Observation(site_test=pb.SiteTest(site=site, evaluation=test)))
+    sections = {
+        "model": {"network": {"name": "SegResNet"}},
+        "data": {"dataset": "scans", "testFraction": 0.2, "regions": {"tumour": ["tumour"]}},
+        "evaluation": {"trainAlone": True, "subgroups": {"sex": ["female"]}},
+    }
+
+    ended(tmp_path, plan_of(SITES, None, **sections), history)
+
+    report = Report.of(Run.open(tmp_path))
+    (test,) = report.board
+    assert (test.headline.metric, test.headline.value) == ("dice", pytest.approx(everyone.mean()))
+    assert [(gain.site, gain.metric) for gain in test.gains()] == [(site, "dice") for site in ("", *sorted(SITES))]
+    assert test.gains()[0].value == pytest.approx(everyone.mean() / 10)
+    assert {(len(score.sites), score.absent_sites) for score in report.result.subgroups} == {(3, 1)}
+    assert "2 of 3" in report.subgroups[0].table.rows[0]
