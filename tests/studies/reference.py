@@ -1,5 +1,6 @@
 """Compare a study under default policies with its reference: the same study on folders given with `--site`."""
 
+import csv
 import json
 from fnmatch import fnmatchcase
 
@@ -9,12 +10,14 @@ from tests.studies.hospitals import new_patients
 from tests.studies.judge import Run
 
 from fedward_cli.folders.run import Folder
+from fedward_protocol.scores.presence import name_of
 
 CHANGED_BY_POLICY = ("data.fitSplit", "data.smallTest", "sumsTests")
 """The fields of a plan that default policies may change."""
 _TOLERANCE = 0.03
 _CLASSIFIED_PATIENTS = 200
 """So many that a few decisions near the threshold do not exceed the tolerance."""
+_COUNTED_BY_LABELS = ("auc", "sensitivity", "specificity", "accuracy", "log_loss", "dice_present", "false_alarms")
 _SECTIONS = ("roc", "sizeRoc", "calibration", "mistakes", "heterogeneity")
 
 
@@ -76,13 +79,24 @@ def lacking_figures(out, reference):
 
 
 def unequal_test_figures(out, reference):
-    """Yield each overall test score whose counts differ from the reference's, or whose value does if it is exact."""
+    """Yield each overall test score whose counts are not the reference's, or whose mean is not that of its cases.
+
+    The two models differ slightly, so only the counts that the labels decide are compared between them.
+    """
     found, expected = (_overall_test_scores(folder) for folder in (out, reference))
-    for key in found.keys() & expected.keys():
-        names = ["patients", "cases"] + ["value"] * (found[key]["binningError"] is None)
-        own, other = ([scores[key][name] or 0 for name in names] for scores in (found, expected))
-        if not np.allclose(own, other, rtol=0, atol=1e-6):
-            yield f"{key} has {own} instead of {other} as its {names}."
+    rows = []
+    for table in out.glob("run/trainers/*/cases.csv"):
+        rows += [row for row in csv.DictReader(table.read_text("utf-8-sig").splitlines()) if row["split"] == "test"]
+    for key, score in found.items():
+        metric, label, statistic = key
+        counts = (score["patients"], score["cases"])
+        if metric in _COUNTED_BY_LABELS and counts != (expected[key]["patients"], expected[key]["cases"]):
+            yield f"{key} has other counts than the reference: {counts}."
+        column = name_of(metric, label)
+        if statistic == "mean" and column in rows[0]:
+            values = [float(row[column]) for row in rows if row[column]]
+            if score["cases"] != len(values) or not abs(score["value"] - np.mean(values)) < 1e-6:
+                yield f"{key} is {score['value']} of {counts}, but its {len(values)} cases have {np.mean(values)}."
 
 
 def _overall_test_scores(out):

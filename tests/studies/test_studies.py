@@ -75,7 +75,7 @@ def test_default_policies_keep_exactly_the_listed_figures_of_the_reference_back(
 
 
 @pytest.mark.parametrize("study", [each for each in LACKING if each.protection == "secure"], ids=str)
-def test_a_summed_test_has_the_counts_and_means_of_the_reference(runner, study):
+def test_a_summed_test_has_the_counts_of_the_reference_and_the_means_of_its_cases(runner, study):
     found = list(unequal_test_figures(*outputs_with_reference(runner, study)))
 
     assert not found, "\n".join(found)

@@ -70,7 +70,7 @@ def recognises_hospitals(split: SplitScores) -> Finding | None:
 
     The warning names the class whose pooled AUC most exceeds its AUC within sites.
     """
-    warnings = []
+    warnings: list[tuple[float, str, str]] = []
     for label in split.labels or [""]:
         pooled, within = split.pooled(AUC, label), split.pooled(WITHIN_SITES, label)
         if split.summed:
