@@ -93,8 +93,8 @@ def unequal_test_figures(out, reference):
         if metric in _COUNTED_BY_LABELS and counts != (expected[key]["patients"], expected[key]["cases"]):
             yield f"{key} has other counts than the reference: {counts}."
         column = name_of(metric, label)
-        if statistic == "mean" and column in rows[0]:
-            values = [float(row[column]) for row in rows if row[column]]
+        if statistic == "mean" and any(column in row for row in rows):
+            values = [float(row[column]) for row in rows if row.get(column)]
             if score["cases"] != len(values) or not abs(score["value"] - np.mean(values)) < 1e-6:
                 yield f"{key} is {score['value']} of {counts}, but its {len(values)} cases have {np.mean(values)}."
 
