@@ -15,6 +15,10 @@ pytestmark = [pytest.mark.thorough, pytest.mark.torch, pytest.mark.linux]
 STUDIES = dict.fromkeys([*map(Study, FACTORS["task"]), *FIXED, *read_array()])
 
 
+def in_validation(metrics):
+    return {f"validation {metric}" for metric in metrics.split()}
+
+
 def in_both_splits(metrics):
     return {f"{split} {metric}" for split in ("validation", "test") for metric in metrics.split()}
 
@@ -36,7 +40,11 @@ LACKING = {
     Study("finetuned"): set(),
     Study("program"): set(),
     Study("head", protection="secure", findings="three"): {"test auc_within_sites"},
-    Study("ct", protection="secure", findings="three"): set(),
+    Study("ct", protection="secure", findings="three"): {
+        *in_validation("dice dice_present hd95 hd95_present found_hd95 missed false_alarms too_large too_many_pieces"),
+        *in_validation("scan_auc scan_sensitivity scan_specificity was_poor was_doubted was_poor_and_doubted"),
+        *in_validation("patient_auc patient_sensitivity patient_specificity"),
+    },
 }
 """The studies that are compared with their run under `--site`, each with the figures that only that run reports."""
 MAY_LACK = {
@@ -60,7 +68,8 @@ def test_a_study_gives_the_right_answer(runner, study):
     assert not faults, "\n".join(faults)
 
 
-@pytest.mark.parametrize("study", LACKING, ids=str)
+# South cannot validate a classifier with its three findings, so `data.fitSplit` lets those patients train.
+@pytest.mark.parametrize("study", [each for each in LACKING if not each.values >= {"head", "three"}], ids=str)
 def test_default_policies_train_the_model_of_the_reference(runner, study):
     found = list(differences(study, *outputs_with_reference(runner, study)))
 
