@@ -7,12 +7,16 @@ from pathlib import Path
 import pytest
 from tests.studies.factors import FACTORS, FIXED, REFUSED, Study, read_array, study_of
 from tests.studies.judge import faults_of
-from tests.studies.reference import differences, lacking_figures
+from tests.studies.reference import differences, lacking_figures, unequal_test_figures
 from tests.studies.running import runner_in
 
 pytestmark = [pytest.mark.thorough, pytest.mark.torch, pytest.mark.linux]
 
 STUDIES = dict.fromkeys([*map(Study, FACTORS["task"]), *FIXED, *read_array()])
+
+
+def in_validation(metrics):
+    return {f"validation {metric}" for metric in metrics.split()}
 
 
 def in_both_splits(metrics):
@@ -35,6 +39,12 @@ LACKING = {
     },
     Study("finetuned"): set(),
     Study("program"): set(),
+    Study("head", protection="secure", findings="three"): {"test auc_within_sites"},
+    Study("ct", protection="secure", findings="three"): {
+        *in_validation("dice dice_present hd95 hd95_present found_hd95 missed false_alarms too_large too_many_pieces"),
+        *in_validation("scan_auc scan_sensitivity scan_specificity was_poor was_doubted was_poor_and_doubted"),
+        *in_validation("patient_auc patient_sensitivity patient_specificity"),
+    },
 }
 """The studies that are compared with their run under `--site`, each with the figures that only that run reports."""
 MAY_LACK = {
@@ -58,7 +68,8 @@ def test_a_study_gives_the_right_answer(runner, study):
     assert not faults, "\n".join(faults)
 
 
-@pytest.mark.parametrize("study", LACKING, ids=str)
+# South cannot validate a classifier with its three findings, so `data.fitSplit` lets those patients train.
+@pytest.mark.parametrize("study", [each for each in LACKING if not each.values >= {"head", "three"}], ids=str)
 def test_default_policies_train_the_model_of_the_reference(runner, study):
     found = list(differences(study, *outputs_with_reference(runner, study)))
 
@@ -72,8 +83,16 @@ def test_default_policies_keep_exactly_the_listed_figures_of_the_reference_back(
     assert lacking_figures(out, reference) - MAY_LACK.get(study, set()) == LACKING[study]
 
 
+@pytest.mark.parametrize("study", [each for each in LACKING if each.protection == "secure"], ids=str)
+def test_a_summed_test_has_the_counts_of_the_reference_and_the_means_of_its_cases(runner, study):
+    found = list(unequal_test_figures(*outputs_with_reference(runner, study)))
+
+    assert not found, "\n".join(found)
+
+
 def outputs_with_reference(runner, study):
-    folders = [runner.run(each) for each in (study, replace(study, protection="open"))]
+    reference = replace(study, protection="opensecure" if study.protection == "secure" else "open")
+    folders = [runner.run(each) for each in (study, reference)]
     for folder in folders:
         assert (folder / "exit-code").read_text() == "0", (folder / "printed.txt").read_text()
     return [folder / "out" for folder in folders]
