@@ -135,7 +135,7 @@ def _notes(scores: Sequence[Score]) -> Iterator[str]:
             "minCases, under a policy without histograms, or in a job that was planned for version 0.12."
         )
     if error := round(max((score.binning_error or 0 for score in pooled), default=0), 3):
-        yield f"The sites merge similar sizes, so the pooled AUC is an estimate, off by about {error}."
+        yield f"Similar sizes are counted together, so the pooled AUC is an estimate, off by about {error}."
     if any(score.error_bound for score in scores):
         yield f"Values marked {wording.APPROXIMATELY} are estimated from merged sizes."
 

@@ -55,9 +55,7 @@ class FinalTest:
         )
         if not contribution.layout.has_counted_at(Summaries.read(received.summaries), self.thresholds):
             return False
-        earlier = self.summed.ways.of_job(self._token, clear.model_digest)
-        if earlier is None and self._was_summed(clear.model_digest):
-            return False
+        earlier = self.summed.ways.earlier(clear.model_digest)
         if earlier is not None and earlier.digest != contribution.digest:
             return False
         cohort = self._cohorts.digest(self._token, Split.TEST)
@@ -82,8 +80,9 @@ class FinalTest:
         """
         self._cohorts.hide_departures(received, clear, self._token, Split.TEST)
         facts: dict[str, JsonValue] = {}
-        if self._was_summed(clear.model_digest):
-            test = self._beside_sum(received, clear)
+        way = self.summed.ways.earlier(clear.model_digest)
+        if way is not None and way.members:
+            test = self._beside_sum(received, clear, way)
             scores = [MessageToDict(score, preserving_proto_field_name=True) for score in test.main_scores]
             facts |= {"is_summed": True, "main_scores": [*scores]}
             patients = self._count_patients(received) if self._allowance.counted else 0
@@ -92,7 +91,7 @@ class FinalTest:
             test = clear
             counts = self.clear_patients
             if self._plan.sums_tests:
-                self.summed.ways.add(self._token, clear.model_digest, Way(job=self._token.job.uid))
+                self.summed.ways.add(clear.model_digest, Way(job=self._token.job.uid))
         if counts is not None and WITHHELD not in test.metrics:
             test.patients.CopyFrom(pb.PatientCounts(**dict(counts)))
             facts["patients"] = count_facts({Split.TEST: counts}, self._plan)
@@ -107,12 +106,7 @@ class FinalTest:
         patients = min(filter(None, known), default=scored)
         return patients if patients >= self._token.min_cases else 0
 
-    def _was_summed(self, model_digest: bytes) -> bool:
-        """Return whether this job, or another one with some of its test patients, has summed a test of the model."""
-        jobs = {way.job for way in self.summed.ways.sums_of_model(model_digest)}
-        return self._token.job.uid in jobs or any(self._cohorts.shares_test_patients(self._token, job) for job in jobs)
-
-    def _beside_sum(self, received: pb.Evaluation, clear: pb.Evaluation) -> pb.Evaluation:
+    def _beside_sum(self, received: pb.Evaluation, clear: pb.Evaluation, way: Way) -> pb.Evaluation:
         test = pb.Evaluation(
             round=clear.round,
             model_digest=clear.model_digest,
@@ -127,5 +121,5 @@ class FinalTest:
             test.metrics[WITHHELD].SetInParent()
         elif patients and self._plan.model.is_built_in and self._allowance.has_whole_test(self._plan):
             given = Summaries.read(received.summaries)
-            test.main_scores.extend(main_scores(given, patients, self._allowance, self._plan))
+            test.main_scores.extend(main_scores(given, patients, way.marks, self._allowance, self._plan))
         return test

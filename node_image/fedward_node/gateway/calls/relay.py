@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn, cast
 
@@ -128,7 +129,6 @@ class Plans:
         self.state = state
         self.splits = evaluations.Splits(state)
         self.subgroups = ExactSubgroups(state)
-        self.ways = Ways(state)
         self.quota = Quota(state)
         adopt_expiries(self._folder)
 
@@ -341,6 +341,7 @@ class Session:
             plan = self._plans.add(self._token, received.plan)
             self._metrics.score = plan.evaluation.metric
             self._metrics.most_metrics = plan.evaluation.most_metrics
+            ways = Ways(self._plans.state, plan.job.uid, partial(self._cohorts.shares_test_patients, self._token))
             outgoing = Outgoing(
                 self._token,
                 plan,
@@ -351,7 +352,7 @@ class Session:
                 self._noisy,
                 self._plans.subgroups,
                 self._plans.quota,
-                SummedTest(self._token, plan, self._plans.ways, self._audit, self._masking.certificate),
+                SummedTest(self._token, plan, ways, self._audit, self._masking.certificate),
             )
             hello = await outgoing.hello(received)
             self._is_preparing = hello.is_preparing

@@ -110,7 +110,7 @@ class SummedTest:
 
     async def _report(self, test: HeldTest) -> pb.Readiness:
         model = test.clear.model_digest
-        earlier = self.ways.of_job(self._token, model)
+        earlier = self.ways.earlier(model)
         await self._audit.write(
             "test_ready",
             self._token,
@@ -126,8 +126,7 @@ class SummedTest:
         if not set(members) <= set(plan.training_sites) or len(members) < secure_quorum(len(plan.training_sites)):
             raise ValueError("the hub names too few sites, or some that do not train")
         way = Way(job=plan.job.uid, members=members, digest=test.contribution.digest)
-        if self.ways.of_job(self._token, test.clear.model_digest) not in (None, way):
-            raise ValueError("the test has left before, in the clear or in another sum")
+        self.ways.check(test.clear.model_digest, way)
         # With another model or layout for each site, the total could show a single site's cells.
         layout = [(figure.title, figure.size) for figure in test.contribution.layout.figures]
         agreed = ("test", plan.digest(), step.id, test.clear.model_digest, sorted(test.thresholds.items()), layout)
@@ -145,9 +144,11 @@ class SummedTest:
         match step.step:
             case Step.SHARES:
                 joined.member.meet(step.posts)
-                return joined.member.share(test.contribution.aside(), members)
+                return joined.member.share(test.contribution.aside(self._token.site, members), members)
             case Step.MASK:
-                summand = test.contribution.summand(self._token.site, members, joined.member.receive(step.posts))
+                aside = joined.member.receive(step.posts)
+                summand = test.contribution.summand(self._token.site, members, aside)
+                joined.way = joined.way.model_copy(update={"marks": test.contribution.marks_of_any(aside)})
                 await self._audit.write(
                     "test_sum",
                     self._token,
@@ -158,7 +159,7 @@ class SummedTest:
                 )
                 return joined.member.mask(test.contribution.layout.encode(summand), 0).tobytes()
             case Step.REVEAL:
-                self.ways.add(self._token, test.clear.model_digest, joined.way)
+                self.ways.add(test.clear.model_digest, joined.way)
                 return joined.member.reveal()
             case _:
                 raise ValueError("unknown step")

@@ -6,10 +6,11 @@ be another site's few patients. A missing score must not show whether the site h
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 from dataclasses import replace
 
 from fedward_node.gateway.limits.disclosure import Allowance
+from fedward_node.gateway.scores.summands import FEW_WITH, FEW_WITHOUT
 from fedward_protocol.classifier import scored_classes
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import AUC
@@ -23,15 +24,20 @@ from fedward_protocol.scores.presence import ALL_REGIONS, DICE_PRESENT, has_scor
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 
+_FEWEST_PAIRS = 10**MAIN_DIGITS
+"""With fewer pairs of a positive and a negative case, some rounded AUCs are impossible, which shows their number."""
 
-def main_scores(given: Summaries, patients: int, allowance: Allowance, plan: Plan) -> list[pb.MainScore]:
-    """Return the main scores of a trainer's test, which has this number of patients."""
+
+def main_scores(
+    given: Summaries, patients: int, marks: Container[tuple[str, str]], allowance: Allowance, plan: Plan
+) -> list[pb.MainScore]:
+    """Return the main scores of a trainer's test, given its number of patients and the marks of any member."""
     min_cases = max(allowance.min_cases, 1)
     if not allowance.has_gains:
         given = replace(given, gains={})
     if plan.data.has_classes:
         return list(_of_classifier(given, patients, min_cases, plan))
-    return list(_of_segmentation(given, min_cases, plan))
+    return list(_of_segmentation(given, patients, marks, min_cases, plan))
 
 
 def _of_classifier(given: Summaries, patients: int, min_cases: int, plan: Plan) -> Iterator[pb.MainScore]:
@@ -65,18 +71,31 @@ def _aucs_of_target(
         fewest = min_cases
         while 2 * fewest <= min(smaller[name], patients / (max(len(large), 2) + 1)):
             fewest *= 2
-        auc = round(auc, MAIN_DIGITS)
+        step = 1 if min_cases * (patients - min_cases) >= _FEWEST_PAIRS else 2
+        auc = step * round(auc / step, MAIN_DIGITS)
         limits = newcombe_limits(auc, fewest, patients - fewest) if fewest >= FEWEST_PATIENTS else ()
         yield name, Estimate(auc, *limits)
 
 
-def _of_segmentation(given: Summaries, min_cases: int, plan: Plan) -> Iterator[pb.MainScore]:
+def _of_segmentation(
+    given: Summaries, patients: int, marks: Container[tuple[str, str]], min_cases: int, plan: Plan
+) -> Iterator[pb.MainScore]:
     regions = plan.data.region_names
     # Only the labels decide whom the Dice of the drawn regions covers.
     metric, sums = (DICE_PRESENT, given.presence) if has_scores_by_presence(regions) else ("dice", given.moments)
-    large = [region for region in regions if sums.get(name_of(metric, region), Moments()).patients >= min_cases]
+
+    def may_leave(region: str) -> bool:
+        # Most patients have the region, so the total shows how many do at the one site that lacks the score.
+        if (FEW_WITH, region) in marks:
+            return False
+        # The score of a small test shows that hardly any of its patients lack the region, and so where the others are.
+        if (FEW_WITHOUT, region) in marks and patients < 3 * min_cases:
+            return False
+        return sums.get(name_of(metric, region), Moments()).patients >= min_cases
+
+    large = list(filter(may_leave, regions))
     # The mean of all regions, minus some of them, would describe the others.
-    has_mean = len(large) in (0, len(regions)) and sums.get(metric, Moments()).patients >= min_cases
+    has_mean = len(large) in (0, len(regions)) and may_leave(ALL_REGIONS)
     for region in [ALL_REGIONS, *large] if has_mean else large:
         yield _rounded(metric, region, _mean(sums[name_of(metric, region)], (0.0, 1.0)))
         if gain := given.gains.get(name_of("dice", region)):

@@ -7,7 +7,8 @@ aside, which the hub does not get. From these they all draw the same conclusions
   the scores of all targets or regions together, which include it.
 - The gains over training alone are added by all members or by none.
 - Subgroups are added only as far as they could leave in the clear. The total minus the subgroups is then the whole test
-  of each member that has a small class. If those are one or two, three members add no subgroups, and so hide them.
+  of each member that has a small class. So the first three members add no subgroups either, and hide it among theirs.
+  If fewer than two of them have enough patients of every class, no member adds any.
 """
 
 from __future__ import annotations
@@ -24,7 +25,8 @@ from fedward_protocol.datasets.patient_counts import CountsBySplit, PatientCount
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.rounds import FEWEST_SUMMANDS
-from fedward_protocol.scores.presence import name_of
+from fedward_protocol.scores.estimates.means import Moments
+from fedward_protocol.scores.presence import DICE_PRESENT, FALSE_ALARMS, name_of
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.scores.summed_test import WHOLE_TEST, WORD, Figure, Kind, Summand, layout_of_sum
 from fedward_protocol.secure_sum.masks import Words
@@ -33,6 +35,9 @@ from fedward_protocol.wire import federation_pb2 as pb
 
 _LABELS = "labels"
 _HAS_SMALL_GROUP = "has a small group in"
+_IS_LARGE = "has no small or empty group in"
+FEW_WITH = "has few patients with"
+FEW_WITHOUT = "has few patients without"
 _HAS_GAINS = ("has", "gains")
 
 
@@ -63,17 +68,28 @@ class Contribution:
         self._empty_subgroups = {(group.column, group.value) for group in occupied if not group.members.any()}
 
         scores = [figure for figure in self._whole if figure.kind is not Kind.PATIENTS]
-        withheld = [figure for figure in scores if _is_main(figure) and figure not in self._clear]
+        main = [figure for figure in self.layout.figures if _is_main(figure)]
+        withheld = [figure for figure in main if figure in self._whole and figure not in self._clear]
+        lacking = [figure for figure in main if figure not in self._clear or _lacks_a_side(figure, given)]
         self.marks = {_HAS_GAINS: allowance.has_gains and any(figure.is_gain for figure in scores)}
         for scope in sorted({figure.scope for figure in self.layout.figures}):
             self.marks[_LABELS, scope] = scope == WHOLE_TEST or any(figure.scope == scope for figure in scores)
             self.marks[_HAS_SMALL_GROUP, scope] = any(figure.scope == scope for figure in withheld)
+            self.marks[_IS_LARGE, scope] = all(figure.scope != scope for figure in lacking)
+            for mark, metric in ((FEW_WITH, DICE_PRESENT), (FEW_WITHOUT, FALSE_ALARMS)):
+                covered = given.presence.get(name_of(metric, scope), Moments()).patients
+                self.marks[mark, scope] = is_small_group(covered, allowance.min_cases)
         contents = (self._whole, self._clear, sorted(self._empty_subgroups), self.marks)
         self.digest = hashlib.sha256(repr(contents).encode()).hexdigest()
 
-    def aside(self) -> Words:
-        """Return the marks as the vector whose total only the members read."""
-        return np.array(list(self.marks.values()), WORD)
+    def aside(self, site: str, members: Sequence[str]) -> Words:
+        """Return the marks as the vector whose total only the members read. Their names are in order."""
+        can_hide = site in members[:FEWEST_SUMMANDS]
+        return np.array([is_set and (can_hide or mark != _IS_LARGE) for (mark, _), is_set in self.marks.items()], WORD)
+
+    def marks_of_any(self, aside: Words) -> tuple[tuple[str, str], ...]:
+        """Return the marks that any member has set, given their total."""
+        return tuple(mark for mark, sites in zip(self.marks, aside, strict=True) if sites)
 
     def summand(self, site: str, members: Sequence[str], aside: Words) -> Summand:
         """Return what the site adds, given the members in the order of their names, and the total of their marks."""
@@ -95,8 +111,9 @@ class Contribution:
                 own = None
                 is_due = is_due or figure.kind is Kind.SUBGROUPS
             elif figure.kind is Kind.SUBGROUPS:
-                hiding = members[:FEWEST_SUMMANDS] if sites_with[_LABELS, figure.scope] == len(members) else members
-                must_hide = site in hiding and 0 < sites_with[_HAS_SMALL_GROUP, figure.scope] < FEWEST_SUMMANDS
+                are_first_large = sites_with[_IS_LARGE, figure.scope] >= FEWEST_SUMMANDS - 1
+                hiding = members[:FEWEST_SUMMANDS] if are_first_large else members
+                must_hide = site in hiding and sites_with[_HAS_SMALL_GROUP, figure.scope] > 0
                 own = None if must_hide else self._clear.get(figure)
                 is_due = must_hide or self._has_patients_in(figure)
             elif exposed and figure.scope in (*exposed, WHOLE_TEST) and not is_size_of_split:
@@ -118,6 +135,11 @@ def _is_main(figure: Figure) -> bool:
     """Return whether a figure is a class's histogram or a Dice. A site withholds those only for a small group."""
     is_dice = figure.kind is Kind.MOMENTS and figure.name == name_of("dice", figure.scope)
     return is_dice or figure.kind is Kind.HISTOGRAMS
+
+
+def _lacks_a_side(figure: Figure, given: Summaries) -> bool:
+    """Return whether no patient of a site has a class, or all have it."""
+    return figure.kind is Kind.HISTOGRAMS and given.histograms[figure.name].auc is None
 
 
 def _countable(patients: CountsBySplit, allowance: Allowance) -> CountsBySplit:

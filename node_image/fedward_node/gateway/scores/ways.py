@@ -7,11 +7,10 @@ test again, and a later job can test the same model. So the records are never de
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterator
+from collections.abc import Callable
 from pathlib import Path
 
 from fedward_protocol.files import write_file
-from fedward_protocol.job_token import JobToken
 from fedward_protocol.records import Record
 
 
@@ -22,44 +21,48 @@ class Way(Record):
         job: The job's uid.
         members: Those of the sum that the site has helped to open; none if the test has left in the clear.
         digest: That of the site's `Contribution` to the sum.
+        marks: The marks of a `Contribution` that any member has set.
     """
 
     job: str
     members: tuple[str, ...] = ()
     digest: str = ""
+    marks: tuple[tuple[str, str], ...] = ()
 
 
 class Ways:
-    """Stores a `Way` for each model and job in a gateway's state."""
+    """The ways in which one job's test patients have left, in the gateway's `state`.
 
-    def __init__(self, state: Path) -> None:
+    Args:
+        job: The job's uid.
+        shares_patients: Returns whether the job with another uid has tested any of these patients.
+    """
+
+    def __init__(self, state: Path, job: str, shares_patients: Callable[[str], bool]) -> None:
         self._folder = state / "tested"
+        self._job = job
+        self._shares_patients = shares_patients
 
-    def of_job(self, token: JobToken, model_digest: bytes) -> Way | None:
-        """Return how the job's test has left; None if it has not."""
-        path = self._path(token, model_digest)
-        return Way.model_validate_json(path.read_bytes()) if path.exists() else None
+    def earlier(self, model_digest: bytes) -> Way | None:
+        """Return how a model's test has left in this job or another one, a sum first; None if it has not."""
+        paths = sorted(self._folder.glob(f"{model_digest.hex()}.*.way"))
+        recorded = [Way.model_validate_json(path.read_bytes()) for path in paths]
+        ways = [way for way in recorded if way.job == self._job or self._shares_patients(way.job)]
+        return max(ways, key=lambda way: (bool(way.members), way.job == self._job), default=None)
 
-    def sums_of_model(self, model_digest: bytes) -> Iterator[Way]:
-        """Yield the sums that a test of this model has entered, in any job."""
-        for path in self._folder.glob(f"{model_digest.hex()}.*.way"):
-            way = Way.model_validate_json(path.read_bytes())
-            if way.members:
-                yield way
+    def check(self, model_digest: bytes, way: Way) -> None:
+        """Raise ValueError if the test has left in another way."""
+        earlier = self.earlier(model_digest)
+        if earlier is not None and (earlier.members, earlier.digest) != (way.members, way.digest):
+            raise ValueError("the test has left before, in the clear or in another sum")
 
-    def add(self, token: JobToken, model_digest: bytes, way: Way) -> None:
-        """Record durably how the job's test leaves.
+    def add(self, model_digest: bytes, way: Way) -> None:
+        """Record durably how the test leaves.
 
         Raises:
             ValueError: it has left in another way.
         """
-        earlier = self.of_job(token, model_digest)
-        if earlier is None:
-            write_file(self._path(token, model_digest), way.model_dump_json(by_alias=True))
-        elif earlier != way:
-            raise ValueError("the test has left before, in the clear or in another sum")
-
-    def _path(self, token: JobToken, model_digest: bytes) -> Path:
+        self.check(model_digest, way)
         # By job, not by plan: a run with added rounds can keep its model, and then repeats the sum.
-        job = hashlib.sha256(token.job.uid.encode()).hexdigest()[:32]
-        return self._folder / f"{model_digest.hex()}.{job}.way"
+        job = hashlib.sha256(self._job.encode()).hexdigest()[:32]
+        write_file(self._folder / f"{model_digest.hex()}.{job}.way", way.model_dump_json(by_alias=True))

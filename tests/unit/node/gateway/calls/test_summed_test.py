@@ -126,7 +126,8 @@ async def test_the_total_of_a_segmentation_has_each_hospitals_few_healthy_patien
     assert as_sums(summaries.presence["false_alarms_tumour"]) == (9, 3, 3)
     assert dict(total.patients["test"].by_row) == {0: 9, 1: 15}
     assert all(test.is_summed and not test.summaries.ListFields() for test in tests.values())
-    assert {name for name, test in tests.items() if test.main_scores} == {"east", "north"}
+    # South alone would lack a Dice, which would show whose the few patients with a tumour are.
+    assert not any(test.main_scores for test in tests.values())
 
 
 @pytest.mark.parametrize("comparing", [SITES[:3], SITES[1:3]], ids=["all", "two"])
@@ -328,6 +329,27 @@ async def test_a_later_job_gets_only_main_scores_of_the_same_model_on_some_of_th
         hospital.scores = skin_test(7, first=19)
 
     assert_no_total(await federation.run(), summed=SITES)
+
+
+async def test_a_repeated_job_gets_the_same_total(federation):
+    first, _ = await federation.run()
+    await federation.start_later_job()
+    total, _ = await federation.run()
+    assert total == first
+
+
+async def test_a_repeated_job_adds_no_test_that_has_left_in_the_clear(federation):
+    for name in ("south", "west"):
+        federation[name].has_tested.clear()
+    await federation.attend()
+    await federation.answered(Step.READY, "east", "north")
+    await federation.pass_deadline()
+    await federation.result()
+
+    await federation.start_later_job()
+    for hospital in federation:
+        hospital.has_tested.set()
+    assert_no_total(await federation.run(), clear=SITES)
 
 
 async def test_a_later_job_gets_a_total_of_the_same_model_on_other_patients(federation):

@@ -1,6 +1,7 @@
 """What the sites add to the sum of the tests, and send beside it, shows no named site's few patients."""
 
 from dataclasses import replace
+from functools import partial
 from types import SimpleNamespace
 
 import numpy as np
@@ -90,19 +91,28 @@ def site_with(tmp_path_factory):
         patients = {split: PatientCounts(patients=size) for split, size in sizes.items()}
         return SimpleNamespace(
             contribution=Contribution(received.summaries, clear.summaries, patients, allowance, plan),
-            main=main_scores(Summaries.read(received.summaries), tested, allowance, plan),
+            main=partial(main_scores, Summaries.read(received.summaries), tested, allowance=allowance, plan=plan),
         )
 
     return make
 
 
+def aside_of(sites):
+    return sum(site.contribution.aside(number, range(len(sites))) for number, site in enumerate(sites))
+
+
 def total_of(sites):
-    """Add the sites' vectors as the masks would, and read the total."""
-    names = [f"site-{number}" for number in range(len(sites))]
+    """Add the sites' vectors as the masks would, and read the total. The sites' names are their positions."""
     layout = sites[0].contribution.layout
-    aside = sum(site.contribution.aside() for site in sites)
-    summands = [site.contribution.summand(name, names, aside) for name, site in zip(names, sites, strict=True)]
+    names = range(len(sites))
+    summands = [sites[name].contribution.summand(name, names, aside_of(sites)) for name in names]
     return layout.decode(sum(map(layout.encode, summands)), {})
+
+
+def main_of(*sites):
+    """Return what each site sends beside the sum."""
+    marks = sites[0].contribution.marks_of_any(aside_of(sites))
+    return [site.main(marks) for site in sites]
 
 
 def rare_by_sex(total):
@@ -146,8 +156,14 @@ def test_the_total_minus_the_subgroups_is_of_three_sites_at_least(site_with, nsi
     remaining_sites = len(small) + (rare - sum(rare_by_sex(total)) - 2 * len(small)) // 12
     assert remaining_sites >= 3
     assert partial_subgroups(total) == {("female", remaining_sites), ("male", remaining_sites)}
-    if nsites == 6:
+    if nsites == 6 and not {0, 1} <= small:
         assert rare_by_sex(total)
+
+
+def test_sites_without_a_class_do_not_hide_its_few_patients(site_with):
+    plan = classifier(subgroups=SEX)
+    total = total_of([site_with(plan, diagnosed((12, 12, rare))) for rare in (0, 0, 2, 12)])
+    assert not total.summaries.subgroups
 
 
 def test_a_site_that_does_not_list_the_column_makes_the_subgroups_partial(site_with):
@@ -168,8 +184,7 @@ def test_few_patients_are_added_only_if_three_sites_draw_their_region(site_with,
 
 def test_the_vector_has_no_trace_of_a_small_region_that_only_one_site_draws(site_with):
     sites = [site_with(segmentation(), outlined(each)) for each in (2, None, None)]
-    aside = sum(site.contribution.aside() for site in sites)
-    summand = sites[0].contribution.summand("a", "abc", aside)
+    summand = sites[0].contribution.summand(0, range(3), aside_of(sites))
     assert {figure.scope for figure in summand.numbers if figure.kind != "patients"} == {"liver"}
 
 
@@ -202,7 +217,7 @@ def test_a_main_score_is_the_rounded_auc(site_with):
     probabilities = np.reshape(scores.single.probabilities, (-1, 3))
     labels = np.repeat(range(3), SMALL)
     expected = {CLASSES[each]: round(roc_auc_score(labels == each, probabilities[:, each]), 2) for each in (0, 1)}
-    assert {score.label: score.value for score in site_with(classifier(), scores).main} == expected
+    assert {score.label: score.value for score in main_of(site_with(classifier(), scores))[0]} == expected
 
 
 @pytest.mark.parametrize("patients", [12, 15, 20, 31])
@@ -211,13 +226,36 @@ def test_main_scores_leave_five_counts_of_a_class_possible(site_with, patients):
     plan = classifier(CLASSES[:2])
     counts_by_message = {}
     for ill in range(patients + 1):
-        main = site_with(plan, diagnosed((patients - ill, ill), skill=20)).main
+        main = main_of(site_with(plan, diagnosed((patients - ill, ill), skill=20)))
         counts_by_message.setdefault(str(main), []).append(ill)
     assert min(map(len, counts_by_message.values())) >= 5
 
 
 @pytest.mark.parametrize("cysts", [1, 4])
 def test_main_scores_do_not_show_whether_a_region_has_few_patients_or_none(site_with, cysts):
-    few, none = (site_with(segmentation(), outlined(each)).main for each in (cysts, 0))
+    few, none = (main_of(site_with(segmentation(), outlined(each)))[0] for each in (cysts, 0))
     assert [(score.label, score.value) for score in few] == [("liver", 0.85)]
     assert few == none
+
+
+def test_each_rounded_auc_of_a_small_test_is_possible_with_five_positive_patients(site_with):
+    plan = classifier(CLASSES[:2])
+    sites = [site_with(plan, diagnosed((8, 7), skill)) for skill in np.linspace(0, 2, 8)]
+    ordered_pairs = np.array([main[0].value * 5 * 10 for main in main_of(*sites)])
+    assert len(set(ordered_pairs)) > 3
+    assert ordered_pairs == pytest.approx(ordered_pairs.round())
+
+
+@pytest.mark.parametrize(
+    ("cysts_and_patients", "sending"),
+    [
+        ([(5, 5), (5, 5), (6, 6)], [True, True, True]),
+        ([(5, 5), (5, 5), (3, 5)], [False, False, False]),
+        ([(20, 20), (20, 20), (3, 15)], [False, False, False]),
+        ([(5, 5), (20, 20), (5, 7)], [False, True, False]),
+    ],
+    ids=str,
+)
+def test_own_dice_scores_do_not_show_where_the_totals_few_patients_are(site_with, cysts_and_patients, sending):
+    sent = main_of(*(site_with(segmentation(), outlined(*each)) for each in cysts_and_patients))
+    assert [any(score.label == "cyst" for score in own) for own in sent] == sending
