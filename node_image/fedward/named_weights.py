@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 import numpy as np
 
 from fedward.models import Arrays, Model
-from fedward_protocol.classifier import logit_counts
+from fedward_protocol.classifier import logit_counts, window_count
 from fedward_protocol.datasets.channels import channel_name
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.labels import label_name
@@ -128,14 +128,16 @@ def _rearrange_channels(rearranged: Rearranged, kernels: Sequence[str], found: A
         detail = f"training.initialChannels has none of the job's channels; use the names {', '.join(channels)}"
         raise RefusedError(Reason.TRAINING_FAILED, detail)
 
+    windows = window_count(plan.training)
+    inputs = [None if each is None else each * windows + window for each in positions for window in range(windows)]
     for name in kernels:
         if name not in found or found[name].ndim < 2:
             continue
-        count = found[name].shape[1]
+        count = found[name].shape[1] / windows
         if count != len(earlier):
-            detail = f"model.initial reads {count} channels, but training.initialChannels names {len(earlier)}"
+            detail = f"model.initial reads {count:g} channels, but training.initialChannels names {len(earlier)}"
             raise RefusedError(Reason.TRAINING_FAILED, f"{detail}; name each one")
-        rearranged.tensors[name] = _select(found[name], 1, positions)
+        rearranged.tensors[name] = _select(found[name], 1, inputs)
         if None in positions or len(channels) < len(earlier):
             rearranged.untrained[name] = f"{name} in model.initial reads {', '.join(earlier)}"
 

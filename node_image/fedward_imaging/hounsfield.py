@@ -1,4 +1,4 @@
-"""Judge from a sample of a scan's values whether they are Hounsfield units."""
+"""Judge from a sample of a scan's values whether they are Hounsfield units, and show those in their windows."""
 
 from __future__ import annotations
 
@@ -6,6 +6,8 @@ from enum import Enum, auto
 
 import numpy as np
 from numpy.typing import NDArray
+
+from fedward_protocol.ct_windows import CT_WINDOWS
 
 _SAMPLE = 200_000
 """Voxels of a channel from which its distribution is estimated."""
@@ -64,6 +66,11 @@ def scale_of(values: NDArray[np.float32]) -> Scale:
     # Air is a peak of its own, unlike the tail of a subtraction or phase image.
     has_air = np.mean((ordered >= -1150) & (ordered <= -850)) > max(0.02, 2 * share(-600, -300))
     return Scale.HOUNSFIELD if has_air and tissue > 0.05 else Scale.PLAUSIBLE
+
+
+def in_ct_windows(values: NDArray[np.float32]) -> NDArray[np.float32]:
+    """Return Hounsfield units (...) as a grey image in each of `CT_WINDOWS`: (windows, ...), from 0 to 1."""
+    return np.stack([((values - black) / (white - black)).clip(0, 1) for black, white in CT_WINDOWS.values()])
 
 
 def is_shifted(values: NDArray[np.float32]) -> bool:

@@ -7,7 +7,7 @@ import colorsys
 import io
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 from numpy.typing import NDArray
@@ -15,6 +15,11 @@ from PIL import Image
 
 from fedward_imaging.boxes import Box, bounding_box, shape_of, whole
 from fedward_imaging.datasets import colour_index
+from fedward_imaging.hounsfield import Scale, in_ct_windows, scale_of
+from fedward_protocol.ct_windows import BRAIN, CT_WINDOWS, LUNG_AND_BONE, SOFT_TISSUE
+
+if TYPE_CHECKING:
+    from fedward_imaging.datasets.checking import Images, Scan
 
 Colour = tuple[int, int, int]
 
@@ -33,6 +38,12 @@ _DARKEST_TISSUE = 25
 """The brightness, out of 255, up to which a pixel counts as the air around the body."""
 _MARGIN = 0.05
 """The border that is kept around the body, as a share of its size."""
+_LUNG = (-950, -400)
+"""The Hounsfield units of an aerated lung. The air around the body is lower."""
+_LUNG_SHARE = 0.2
+"""The share of lung, around a region or in a body, from which a slice is shown in the widest window."""
+_BRAIN_SHARE = 0.7
+"""The share of the soft tissue that the narrowest window must show. Fat or contrast agent rules it out."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,10 +64,18 @@ def colour(number: int) -> Colour:
     return round(255 * red), round(255 * green), round(255 * blue)
 
 
-def as_viewed(values: NDArray[Any], *, is_2d: bool) -> NDArray[Any]:
+def has_body_axes(scan: Scan | Images) -> bool:
+    """Return whether a scan's axes point to the patient's right and front or head, and not along a picture's edges."""
+    if scan.image.shape[3] > 1 or scan.is_turned:
+        return True
+    # A slice that is stored on these axes has the same header as a radiograph, so only its values can tell.
+    return scan.has_position and any(scale_of(channel) is Scale.HOUNSFIELD for channel in scan.image)
+
+
+def as_viewed(values: NDArray[Any], *, on_body_axes: bool) -> NDArray[Any]:
     """Turn slices (..., x, y) into rows and columns: a 2D image upright, an RAS slice as radiologists view it."""
     rows = values.swapaxes(-1, -2)
-    return rows if is_2d else rows[..., ::-1, ::-1]
+    return rows[..., ::-1, ::-1] if on_body_axes else rows
 
 
 def views_of(channels: Sequence[str]) -> dict[str, list[int]]:
@@ -114,8 +133,43 @@ def grey_picture(values: NDArray[np.float32]) -> Image.Image:
     return Image.fromarray((255 * scaled.clip(0, 1)).astype(np.uint8))
 
 
-def as_pixels(planes: NDArray[Any]) -> NDArray[np.uint8]:
-    """Convert a grey or RGB slice (1 or 3, X, Y) to 8 bits. Grey values are stretched, and colours are kept."""
+def clearest_window(planes: NDArray[Any], region: NDArray[np.bool_] | None = None) -> str | None:
+    """Return which of `CT_WINDOWS` shows a region of a slice (1 or 3, X, Y), or else its body; None if it is no CT."""
+    values = planes[0]
+    if len(planes) > 1 or scale_of(values) is not Scale.HOUNSFIELD:
+        return None
+    tissue = around = values[values > _LUNG[0]]
+    if region is not None and region.any():
+        tissue = values[region]
+        around = values[_widened(_widened(region)) & ~region]
+
+    def count(among: NDArray[Any], limits: tuple[int, int]) -> int:
+        return int(np.count_nonzero((among >= limits[0]) & (among <= limits[1])))
+
+    is_in_lung = count(around, _LUNG) > _LUNG_SHARE * around.size
+    if is_in_lung or count(tissue, CT_WINDOWS[SOFT_TISSUE]) < tissue.size / 2:
+        return LUNG_AND_BONE
+    is_even = count(values, CT_WINDOWS[BRAIN]) > _BRAIN_SHARE * count(values, CT_WINDOWS[SOFT_TISSUE])
+    if is_even and count(tissue, CT_WINDOWS[BRAIN]) > _BRAIN_SHARE * count(tissue, CT_WINDOWS[SOFT_TISSUE]):
+        return BRAIN
+    return SOFT_TISSUE
+
+
+def show_window(window: str | None) -> str:
+    """Return the limits of a CT window for a caption; "" without a window."""
+    if window is None:
+        return ""
+    black, white = CT_WINDOWS[window]
+    return f", {black} to {white} HU".replace("-", "−")
+
+
+def as_pixels(planes: NDArray[Any], window: str | None = None) -> NDArray[np.uint8]:
+    """Convert a grey or RGB slice (1 or 3, X, Y) to 8 bits.
+
+    A CT is shown in its `window`, from `clearest_window`. Other grey values are stretched, and colours are kept.
+    """
+    if window is not None:
+        return np.asarray(np.rint(255 * in_ct_windows(planes)[list(CT_WINDOWS).index(window)]), np.uint8)
     if len(planes) == 1:
         return np.asarray(grey_picture(planes[0]), np.uint8)[None]
     brightest = float(planes.max())
@@ -137,7 +191,7 @@ def draw(
     outlines: Sequence[Outline],
     spacing: Sequence[float],
     *,
-    is_2d: bool,
+    on_body_axes: bool = False,
     box: Box = (slice(None), slice(None)),
     edge: int = EDGE,
 ) -> Image.Image:
@@ -147,7 +201,7 @@ def draw(
         pixels: (1 or 3, X, Y), from `as_pixels`.
         outlines: the regions to outline; a later outline covers an earlier one.
         spacing: the size of a voxel along X and Y.
-        is_2d: whether it is a 2D image; see `as_viewed`.
+        on_body_axes: `has_body_axes` of the scan.
         box: the part to show.
         edge: the length of the picture's longer edge.
     """
@@ -155,12 +209,13 @@ def draw(
     has_spacing = all(0 < each < np.inf for each in spacing)
     lengths = np.multiply(shown.shape[1:], spacing if has_spacing else 1)
     width, height = np.maximum(1, np.rint(edge * lengths / lengths.max())).astype(int).tolist()
-    rows = as_viewed(shown, is_2d=is_2d)
+    rows = as_viewed(shown, on_body_axes=on_body_axes)
     scan = Image.fromarray(rows[0] if len(rows) == 1 else np.moveaxis(rows, 0, -1))
     picture = np.array(scan.resize((width, height), Image.Resampling.BICUBIC).convert("RGB"))
 
     present = [each for each in outlines if each.mask.any()]
-    lines = [outline(_resized(as_viewed(each.mask[box], is_2d=is_2d), width, height), each.width) for each in present]
+    masks = [_resized(as_viewed(each.mask[box], on_body_axes=on_body_axes), width, height) for each in present]
+    lines = [outline(mask, each.width) for mask, each in zip(masks, present, strict=True)]
     if lines:
         picture[_widened(np.asarray(np.any(lines, axis=0)))] //= 4
     for each, line in zip(present, lines, strict=True):

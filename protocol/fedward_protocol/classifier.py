@@ -168,23 +168,41 @@ def logit_counts(data: Data) -> list[int]:
     return [1 if len(classes) == 2 else len(classes) for classes in classes_of(data)]
 
 
-def slice_features(data: Data, *, multi_level: bool = False) -> int:
-    """Return the number of features of one 2D image or slice; `multi_level` is that of the `Architecture`."""
-    vectors = 3 * len(LEVELS) if multi_level else 2
-    return vectors * WIDTH * -(-len(data.modalities) // COLOURS)
+def window_count(training: Training) -> int:
+    """Return in how many windows a classifier sees each channel."""
+    return 1 + max((len(each.further_windows or ()) for each in training.normalization or ()), default=0)
 
 
-def case_features(data: Data, training: Training, *, multi_level: bool = False) -> int:
+def input_channels(data: Data, training: Training) -> int:
+    """Return the number of channels of a classifier's 2D images."""
+    return len(data.modalities) * window_count(training)
+
+
+def backbone_passes(data: Data, training: Training, architecture: Architecture) -> int:
+    """Return as how many colour images DINOv2 sees one 2D image or slice."""
+    if architecture.is_frozen:
+        # A frozen backbone has not learnt to read windows as colours.
+        return window_count(training) * math.ceil(len(data.modalities) / COLOURS)
+    return math.ceil(input_channels(data, training) / COLOURS)
+
+
+def slice_features(data: Data, training: Training, architecture: Architecture) -> int:
+    """Return the number of features of one 2D image or slice."""
+    vectors = 3 * len(LEVELS) if architecture.multi_level else 2
+    return vectors * WIDTH * backbone_passes(data, training, architecture)
+
+
+def case_features(data: Data, training: Training, architecture: Architecture) -> int:
     """Return the number of features of one case, which are the inputs of the classifier's linear head.
 
     A volume has twice as many as a 2D image: the mean and the maximum of each feature over its slices.
     """
-    return slice_features(data, multi_level=multi_level) * (2 if has_volumes(training) else 1)
+    return slice_features(data, training, architecture) * (2 if has_volumes(training) else 1)
 
 
 def head_inputs(plan: Plan) -> int:
     """Return the number of features that a job's linear head reads."""
-    return case_features(plan.data, plan.training, multi_level=architecture_of(plan.model).multi_level)
+    return case_features(plan.data, plan.training, architecture_of(plan.model))
 
 
 def has_volumes(training: Training) -> bool:

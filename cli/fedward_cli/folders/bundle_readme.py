@@ -8,6 +8,7 @@ from fedward_autoconfig.segmentation.sides import prediction_axes
 from fedward_cli.folders.bundle_metadata import spatial_axes
 from fedward_cli.folders.markdown import escape_markdown
 from fedward_imaging.segmentation.specification import is_softmax, output_names
+from fedward_protocol.classifier import window_count
 from fedward_protocol.plan import Plan
 
 _START = """\
@@ -69,6 +70,12 @@ The module returns the probabilities of the classes, one target after the other:
 The predicted class need not be the most probable one. To decide as `classifier.predict` does, pass a target's
 probabilities to `predicted_class` in `decision.py`, with its threshold and weights from `configs/classifier.json`.
 """
+_WINDOWS = """
+## The model sees several windows
+
+`classifier.pictures` returns each channel {count} times in a row, once in each window. `scalings` in
+`configs/classifier.json` lists them. A channel with fewer windows repeats its first.
+"""
 _LESION = """
 ## The model needs masks
 
@@ -107,6 +114,8 @@ def classifier_readme(plan: Plan) -> str:
         f"- {escape_markdown(target.name)}: {_names(target.classes or ())}" for target in plan.data.targets or ()
     )
     details = _CLASSIFIER.format(channels=_names(plan.data.modalities), targets="\n".join(targets))
+    if (windows := window_count(plan.training)) > 1:
+        details += _WINDOWS.format(count=windows)
     if plan.data.classifies_patients:
         details += _PATIENTS
     if plan.data.lesion:

@@ -15,6 +15,7 @@ from fedward_protocol.plan.scaling import normalization_of, repaired_channels
 
 _PROGRAM = "fedward_imaging.classification.classify"
 _PACKAGES = ("nibabel", "numpy", "pillow", "safetensors", "timm", "torch")
+_SCALING_FIELDS = {"method", "lower", "upper", "further_windows"}
 
 
 def classifier_files(plan: Plan, thresholds: Mapping[str, float]) -> dict[str, str]:
@@ -23,11 +24,13 @@ def classifier_files(plan: Plan, thresholds: Mapping[str, float]) -> dict[str, s
     by_target = classifier.thresholds_by_target(plan.data, thresholds)
     weights = classifier.weights_by_target(plan.data)
     counts = classifier.logit_counts(plan.data)
+    channels = classifier.input_channels(plan.data, plan.training)
     row = plan.model.network_row
     settings = {
         "channels": plan.data.modalities,
         "colours": [colour_index(name) for name in wanted_channels(plan.data)],
-        "scalings": [each.model_dump(include={"method", "lower", "upper"}) for each in normalization_of(plan)],
+        "scalings": [each.model_dump(include=_SCALING_FIELDS) for each in normalization_of(plan)],
+        "windows": classifier.window_count(plan.training),
         "repaired_channels": repaired_channels(plan),
         "axes": ["slice", "channel", "row", "column"],
         "patch": plan.training.patch,
@@ -37,8 +40,8 @@ def classifier_files(plan: Plan, thresholds: Mapping[str, float]) -> dict[str, s
         "depth": architecture.depth,
         "multi_level": architecture.multi_level,
         "is_frozen": architecture.is_frozen,
-        "features": classifier.slice_features(plan.data, multi_level=architecture.multi_level),
-        "mobilenet_channels": len(plan.data.modalities) if classifier.trains_all_layers(plan.model) else None,
+        "features": classifier.slice_features(plan.data, plan.training, architecture),
+        "mobilenet_channels": channels if classifier.trains_all_layers(plan.model) else None,
         "backbone": f"{row.module.rpartition('.')[2]}:{row.whole_backbone.class_name}" if row.whole_backbone else None,
         "targets": [
             {

@@ -65,7 +65,7 @@ class HeatMapsPage(RankedPage):
         probabilities = prediction.probabilities[target]
         explained = classifier.explained_class(probabilities, position)
         found = self._predictor.explain(scan, target, explained)
-        picture = outlines.draw(found.pixels, [], (1, 1), is_2d=True)
+        picture = outlines.draw(found.pixels, [], (1, 1))
         return _Card(
             name=name,
             notes=prediction.warnings,

@@ -81,15 +81,19 @@ class OutlinesPage(RankedPage):
         planes = np.moveaxis(scan.image, axis + 1, 0)[level]
         is_labelled = np.moveaxis(prediction.labels, axis, 0)[level] > 0
         view = outlines.clearest_view(planes, self._channels, is_labelled)
-        pixels = outlines.as_pixels(planes[outlines.views_of(self._channels)[view]])
+        shown = planes[outlines.views_of(self._channels)[view]]
+        window = outlines.clearest_window(shown, is_labelled)
+        pixels = outlines.as_pixels(shown, window)
         box = outlines.body_box(pixels, [is_labelled])
-        picture = outlines.draw(pixels, list(lines.values()), np.delete(spacing, axis).tolist(), is_2d=is_2d, box=box)
+        in_plane = np.delete(spacing, axis).tolist()
+        on_body_axes = outlines.has_body_axes(scan)
+        picture = outlines.draw(pixels, list(lines.values()), in_plane, on_body_axes=on_body_axes, box=box)
         return _Card(
             name=name,
             notes=prediction.warnings,
             confidence=weakest.confidence if weakest else None,
             address=outlines.data_url(picture),
-            caption=view + outlines.show_slice(shape, axis, level),
+            caption=view + outlines.show_slice(shape, axis, level) + outlines.show_window(window),
             legend={title: line.colour for title, line in lines.items()},
             answer=self._answer(prediction),
         )

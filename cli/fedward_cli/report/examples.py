@@ -79,7 +79,7 @@ def _heat_map(site: str, label: str, index: int, arrays: Any) -> Example:
     heat = np.nan_to_num(arrays[f"heat_{index}"])
     if pixels.ndim != 3 or len(pixels) not in (1, 3) or heat.ndim != 2:
         raise ValueError(f"a picture of {pixels.shape} with a map of {heat.shape}")
-    picture = draw(pixels, [], (1, 1), is_2d=True)
+    picture = draw(pixels, [], (1, 1))
     images = [data_url(picture), data_url(with_heat(picture, heat))]
     channel, explained, note = (str(arrays[f"{name}_{index}"]) for name in ("caption", "explained", "note"))
     return Example(site, label, [], images, None, channel=channel, explained=explained, note=note)
@@ -88,7 +88,7 @@ def _heat_map(site: str, label: str, index: int, arrays: Any) -> Example:
 def _example(site: str, label: str, index: int, arrays: Any, is_2d: bool) -> Example:
     """Draw one stored example as three pictures: the scan alone, with the truth, and with the prediction.
 
-    A slice of a volume is shown in radiological orientation.
+    A slice of a body is shown in radiological orientation. `is_2d` decides that for a file that does not state it.
     """
     import numpy as np
 
@@ -102,10 +102,11 @@ def _example(site: str, label: str, index: int, arrays: Any, is_2d: bool) -> Exa
         raise ValueError(f"slices of {pixels.shape}, {truth.shape} and {prediction.shape}")
     box = body_box(pixels, [*truth, *prediction])
     spacing = list(arrays.get(f"spacing_{index}", (1, 1)))
+    on_body_axes = bool(arrays.get(f"on_body_axes_{index}", not is_2d))
     images = []
     for masks in ((), truth, prediction):
         outlines = [Outline(mask > 0, colour(row), _LINE_WIDTH) for row, mask in enumerate(masks)]
-        images.append(data_url(draw(pixels, outlines, spacing, is_2d=is_2d, box=box)))
+        images.append(data_url(draw(pixels, outlines, spacing, on_body_axes=on_body_axes, box=box)))
     stored = arrays.get(f"dice_{index}")
     dice = None if stored is None or np.isnan(stored) else float(stored)
     legend = {name: colour(row) for row, name in enumerate(regions) if truth[row].any() or prediction[row].any()}

@@ -29,17 +29,21 @@ class Backbone(PictureEncoder):
         size: width and height of the images, multiples of `PATCH_SIDE`.
         depth: the number of blocks, from the first.
         multi_level: whether to describe each of the blocks `LEVELS`, and to add the mean of its central tokens.
+        windows: in how many windows the images have each channel, if each window is to be described by itself.
+            Otherwise neighbouring channels are the colours of one image.
     """
 
-    def __init__(self, size: Sequence[int], depth: int, *, multi_level: bool = False) -> None:
+    def __init__(self, size: Sequence[int], depth: int, *, multi_level: bool = False, windows: int = 1) -> None:
         super().__init__()
+        self._windows = windows
         self._is_multi_level = multi_level
         width, height = size
         self.vit: Any = timm.create_model(TIMM_NAME, img_size=(height, width), depth=depth)
 
     def forward(self, pictures: torch.Tensor) -> torch.Tensor:
         """Return the features (slices, `slice_features`) of images (slices, channels, height, width) from 0 to 1."""
-        coloured = in_colour(pictures.float()).flatten(0, 1)
+        by_window = [in_colour(pictures[:, window :: self._windows].float()) for window in range(self._windows)]
+        coloured = torch.cat(by_window, dim=1).flatten(0, 1)
         # `new_tensor` would wait for a GPU.
         mean = torch.stack([coloured.new_full((1, 1), each) for each in _IMAGENET_MEAN])
         std = torch.stack([coloured.new_full((1, 1), each) for each in _IMAGENET_STD])

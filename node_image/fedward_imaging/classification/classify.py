@@ -63,10 +63,11 @@ class Classifier:
         self._tensors = load_file(weights)
         self._layers: Layers | None = None
         multi_level = settings.get("multi_level", False)
+        windows = settings.get("windows", 1)
         if not settings["is_frozen"]:
             sizes = (settings["patch"], settings["depth"], settings["features"], sum(self._counts))
             name = settings.get("backbone")
-            backbone = _class_beside(name)(len(settings["channels"])) if name else None
+            backbone = _class_beside(name)(len(settings["channels"]) * windows) if name else None
             self._layers = Layers(*sizes, settings.get("mobilenet_channels"), backbone, multi_level=multi_level)
             own = self._layers.state_dict()
             trained = {name: self._tensors[name] for name, each in own.items() if each.is_floating_point()}
@@ -76,7 +77,8 @@ class Classifier:
         published = weights if is_published(self._tensors) else weights.with_name("dinov2-small.safetensors")
         if not published.exists():
             raise FileNotFoundError(f"save model.safetensors of facebook/dinov2-small as {published}")
-        self._backbone = Backbone(settings["patch"][:2], settings["depth"], multi_level=multi_level).eval()
+        size = settings["patch"][:2]
+        self._backbone = Backbone(size, settings["depth"], multi_level=multi_level, windows=windows).eval()
         self._backbone.load_published(published)
 
     def predict(
@@ -131,7 +133,7 @@ class Classifier:
         image, grid = _read_scan([Path(each) for each in files], settings["colours"])
         if (image.shape[3] > 1) != (len(settings["patch"]) == 3):
             raise ValueError(f"the model is for {'volumes' if len(settings['patch']) == 3 else '2D images'}")
-        scalings = [SimpleNamespace(**each) for each in settings["scalings"]]
+        scalings = [_scaling(each) for each in settings["scalings"]]
         if self.needs_mask != (mask is not None):
             raise ValueError("the model takes no mask" if mask else "the model classifies a lesion; give its mask")
         if mask is not None:
@@ -157,6 +159,11 @@ class Classifier:
             return self._layers.decide([slices]).detach().numpy()
         features = pooled(slices.numpy(), is_volume=len(self._settings["patch"]) == 3)
         return logits_of(features[None], {name: each.numpy() for name, each in self._tensors.items()})
+
+
+def _scaling(fields: dict[str, Any]) -> SimpleNamespace:
+    further = [SimpleNamespace(**window) for window in fields.get("further_windows", ())]
+    return SimpleNamespace(**fields | {"further_windows": further})
 
 
 def _read_scan(

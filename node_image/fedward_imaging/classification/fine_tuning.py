@@ -24,7 +24,7 @@ from fedward_imaging.training.idle_time import timed
 from fedward_imaging.training.layers import fix_statistics, start_training, trained_parameters
 from fedward_imaging.training.stepping import Precision, Stepper, build_optimizer
 from fedward_imaging.training.transfer import copy_ahead, send
-from fedward_protocol.classifier import logit_counts, trains_all_layers
+from fedward_protocol.classifier import input_channels, logit_counts, trains_all_layers
 from fedward_protocol.plan import Plan, generator
 
 _NEW_LAYERS_RATE = 20
@@ -102,7 +102,7 @@ def try_step(network: Network, plan: Plan) -> None:
     """Compute one gradient on empty images, so that a GPU that is too small fails before any scan is read."""
     device = next(network.parameters()).device
     width, height, *slices = plan.training.patch
-    case = torch.zeros((math.prod(slices), len(plan.data.modalities), height, width), device=device)
+    case = torch.zeros((math.prod(slices), input_channels(plan.data, plan.training), height, width), device=device)
     network.train()  # the task loads its weights and running statistics afterwards
     with Precision.of(network, plan.training).autocast():
         logits = network([case] * plan.training.batch_size)

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 import numpy as np
 import torch
 from numpy.typing import NDArray
+from torch.nn import functional
 
 from fedward_imaging.arrays import Floats
 from fedward_imaging.classification.lesion_crop import views_of_crop
@@ -15,9 +16,13 @@ from fedward_imaging.classification.pictures import crop_of_lesion, normalizatio
 from fedward_imaging.classification.slices import as_viewed, cut_into_pictures
 from fedward_imaging.datasets import wanted_channels
 from fedward_imaging.datasets.checking import Images, Scan
-from fedward_imaging.outlines import EDGE, PLANES, views_of
-from fedward_protocol.classifier import architecture_of, has_volumes
-from fedward_protocol.plan import Plan
+from fedward_imaging.outlines import EDGE, PLANES, clearest_window, has_body_axes, show_window, views_of
+from fedward_protocol.classifier import architecture_of, has_volumes, window_count
+from fedward_protocol.ct_windows import CT_WINDOWS
+from fedward_protocol.plan import Normalization, Plan
+
+_HOT = 0.5
+"""The share of the strongest evidence from which a place counts in choosing a CT's window."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,14 +60,35 @@ def heat_map(scan: Scan | Images, evidence: Floats, plan: Plan) -> HeatMap:
     """Pair the evidence (slices, rows, columns) with its 2D image. A volume shows the slice with the strongest."""
     strongest = int(evidence.max(axis=(1, 2)).argmax())
     axis, picture = _shown_pictures(scan, plan)[strongest]
+    heat = evidence[strongest].T.clip(min=0).astype(np.float32)
+    heat /= heat.max() or 1
 
     views = views_of(wanted_channels(plan.data))
     view, channels = next(iter(views.items()))
-    pixels = (255 * picture[list(channels)].float()).round().byte().transpose(1, 2).numpy()
-    heat = evidence[strongest].T.clip(min=0).astype(np.float32)
-    caption = [view] if len(views) > 1 else []
+    planes = picture.float().transpose(1, 2).numpy()
+    by_window = planes.reshape(-1, window_count(plan.training), *planes.shape[1:])[channels]
+    window, name = _window_of_evidence(by_window[0], heat, normalizations(plan)[channels[0]])
+    pixels = np.rint(255 * by_window[:, window]).astype(np.uint8)
+    if scan.image.shape[3] == 1 and has_body_axes(scan) and not scan.is_turned:
+        # The model takes such a slice as it is stored.
+        pixels, heat = pixels[:, ::-1, ::-1], heat[::-1, ::-1]
+    caption = [view] if len(views) > 1 or name else []
     caption += [PLANES[axis]] if has_volumes(plan.training) else []
-    return HeatMap(pixels, heat / (heat.max() or 1), ", ".join(caption))
+    return HeatMap(pixels, heat, ", ".join(caption) + show_window(name))
+
+
+def _window_of_evidence(windows: Floats, heat: Floats, scaling: Normalization) -> tuple[int, str | None]:
+    """Return the position and name of the CT window that shows the tissue under the heat, or else the first window.
+
+    `windows` (windows, X, Y) is one channel of the model's input.
+    """
+    further = [(each.lower, each.upper) for each in scaling.further_windows or ()]
+    if [(scaling.lower, scaling.upper), *further] != list(CT_WINDOWS.values()):
+        return 0, None
+    units = scaling.lower + windows[:1] * (scaling.upper - scaling.lower)
+    is_hot = functional.interpolate(torch.from_numpy(heat)[None, None], windows.shape[1:])[0, 0].numpy() > _HOT
+    name = clearest_window(units, is_hot)
+    return (list(CT_WINDOWS).index(name), name) if name else (0, None)
 
 
 def _shown_pictures(scan: Scan | Images, plan: Plan) -> list[tuple[int, torch.Tensor]]:

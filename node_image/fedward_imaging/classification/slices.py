@@ -27,7 +27,8 @@ def cut_into_pictures(
     """Turn an image (channels, X, Y, Z) into the 2D images that a classifier's backbone takes.
 
     `patch` is their width and height and, for a volume, the largest number of slices to take along
-    `slice_axis`. The result is float16 (slices, channels, height, width), with values from 0 to 1.
+    `slice_axis`. The result is float16 (slices, channels × windows, height, width), with values from 0 to 1. A channel
+    with fewer windows than another repeats its first.
     """
     width, height, *most_slices = patch
     if most_slices:
@@ -37,12 +38,15 @@ def cut_into_pictures(
     else:
         stack = np.moveaxis(image, 3, 1)
         chosen = [0]
+    most_further = max(len(each.further_windows or ()) for each in scalings)
     channels = []
     for values, normalization in zip(stack, scalings, strict=True):
-        black, white = grey_range(values, normalization)
-        scaled = ((torch.from_numpy(values[chosen]) - black) / (white - black)).clamp(0, 1)
-        upright = scaled.transpose(1, 2)[:, None]
-        channels.append(functional.interpolate(upright, (height, width), mode="bilinear", antialias=True))
+        first = grey_range(values, normalization)
+        further = [(window.lower, window.upper) for window in normalization.further_windows or ()]
+        for black, white in [first, *further, *[first] * (most_further - len(further))]:
+            scaled = ((torch.from_numpy(values[chosen]) - black) / (white - black)).clamp(0, 1)
+            upright = scaled.transpose(1, 2)[:, None]
+            channels.append(functional.interpolate(upright, (height, width), mode="bilinear", antialias=True))
     return torch.cat(channels, dim=1).half()
 
 

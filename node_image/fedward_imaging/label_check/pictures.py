@@ -20,11 +20,15 @@ from fedward_imaging.outlines import (
     as_pixels,
     body_box,
     clearest_view,
+    clearest_window,
     colour,
     draw,
+    has_body_axes,
     show_slice,
+    show_window,
     views_of,
 )
+from fedward_protocol.ct_windows import CT_WINDOWS
 from fedward_protocol.label_check.findings import Picture
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import RefusedError
@@ -76,7 +80,8 @@ def draw_case(case: Listed[Any], plan: Plan, sections: Sequence[Section] = ()) -
             clearest = clearest_view(planes, channels, section.masks[0] | section.masks[-1])
             views = [each for each in views if each[0] == clearest] + [each for each in views if each[0] != clearest]
         for name, indices in views[:_MAX_CHANNELS]:
-            pictures.append(Picture(jpeg=_draw(scan, indices, section), caption=f"{name}{place}{legend}"))
+            for window, jpeg in _draw(scan, indices, section).items():
+                pictures.append(Picture(jpeg=jpeg, caption=f"{name}{place}{show_window(window)}{legend}"))
     return tuple(pictures)
 
 
@@ -86,11 +91,23 @@ def _fits(section: Section, shape: tuple[int, ...]) -> bool:
     return section.position < shape[section.axis] and all(mask.shape == in_plane for mask in section.masks)
 
 
-def _draw(scan: Scan, channels: Sequence[int], section: Section) -> str:
-    """Return a slice as a JPEG in Base64: to scale, and without the blank margin around the body."""
-    pixels = as_pixels(np.moveaxis(scan.image, section.axis + 1, 0)[section.position][list(channels)])
+def _draw(scan: Scan, channels: Sequence[int], section: Section) -> dict[str | None, str]:
+    """Return a slice as a JPEG in Base64 for each CT window: to scale, and without the blank margin around the body."""
+    planes = np.moveaxis(scan.image, section.axis + 1, 0)[section.position][list(channels)]
+    region = section.masks[0] | section.masks[-1] if section.masks else None
+    if region is None and scan.lesion:
+        region = np.moveaxis(scan.labels, section.axis, 0)[section.position] > 0
+    clearest = clearest_window(planes, region)
+    # Without a mask, the class may lie in any tissue.
+    windows: Sequence[str | None] = (
+        list(CT_WINDOWS) if clearest and region is None and section.axis == 2 else [clearest]
+    )
     spacing = np.delete(np.linalg.norm(scan.affine[:3, :3], axis=0), section.axis).tolist()
     # The mask's line is wider, so that it shows where the model's lies on top of it.
     outlines = [Outline(mask, colour(number), 4 if number else 7) for number, mask in enumerate(section.masks)]
-    is_flat = scan.image.shape[3] == 1
-    return as_jpeg(draw(pixels, outlines, spacing, is_2d=is_flat, box=body_box(pixels, section.masks)))
+    box = body_box(as_pixels(planes, windows[0]), section.masks)
+    on_body_axes = has_body_axes(scan)
+    return {
+        window: as_jpeg(draw(as_pixels(planes, window), outlines, spacing, on_body_axes=on_body_axes, box=box))
+        for window in windows
+    }

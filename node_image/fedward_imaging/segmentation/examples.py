@@ -17,7 +17,7 @@ from fedward_imaging.datasets.checking import read_case
 from fedward_imaging.datasets.job_cases import cases_of_job
 from fedward_imaging.datasets.opening import case_reader, open_dataset
 from fedward_imaging.datasets.regions import region_names
-from fedward_imaging.outlines import as_pixels, clearest_view, views_of
+from fedward_imaging.outlines import as_pixels, clearest_view, clearest_window, has_body_axes, show_window, views_of
 from fedward_imaging.samples import evenly, from_worst_to_best
 from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, label_parts
 from fedward_imaging.segmentation.inference import segment
@@ -41,7 +41,8 @@ def write_examples(
     patient's; and for case i:
 
     image_i: (X, Y), the channel that shows the truth most clearly, 0 to 1.
-    channel_i: its name, if there was a choice.
+    channel_i: its name, if there was a choice, and the window of a CT.
+    on_body_axes_i: whether X and Y point to the patient's right and front.
     colours_i: (3, X, Y), 0 to 255; only for a colour image.
     truth_i, prediction_i: boolean (regions, X, Y).
     spacing_i: millimetres along X and Y.
@@ -100,12 +101,16 @@ def _example(network: torch.nn.Module, table: CaseTable, case: Case, plan: Plan)
     prediction = np.stack([found.mask(index)[..., level].copy() for index in range(len(regions))])
     channels = wanted_channels(plan.data)
     planes = scan.image[..., level]
-    view = clearest_view(planes, channels, np.asarray((regions == INSIDE).any(axis=0)))
-    pixels = as_pixels(planes[views_of(channels)[view]])
+    is_drawn = np.asarray((regions == INSIDE).any(axis=0))
+    view = clearest_view(planes, channels, is_drawn)
+    shown = planes[views_of(channels)[view]]
+    window = clearest_window(shown, is_drawn if is_drawn.any() else np.asarray(prediction.any(axis=0)))
+    pixels = as_pixels(shown, window)
     return {
         **({"colours": pixels} if len(pixels) > 1 else {}),
         "image": pixels.mean(axis=0, dtype=np.float32) / 255,
-        "channel": np.array(view if len(views_of(channels)) > 1 else ""),
+        "channel": np.array(view + show_window(window) if window or len(views_of(channels)) > 1 else ""),
+        "on_body_axes": np.array(has_body_axes(scan)),
         "truth": regions == INSIDE,
         "prediction": prediction & (regions != UNKNOWN),
         "spacing": spacing[:2],

@@ -9,7 +9,17 @@ import numpy as np
 from PIL import Image
 
 from fedward_imaging.datasets.checking import Scan
-from fedward_imaging.outlines import PLANES, Colour, Outline, as_pixels, draw, fullest_slice
+from fedward_imaging.outlines import (
+    PLANES,
+    Colour,
+    Outline,
+    as_pixels,
+    clearest_window,
+    draw,
+    fullest_slice,
+    has_body_axes,
+    show_window,
+)
 from fedward_imaging.survey.measurements import mask_of
 
 EDGE = 320
@@ -20,7 +30,8 @@ EDGE = 320
 class Slice:
     """A drawn slice of a scan, with the names of the labels that it shows.
 
-    `plane` is a caption that names the anatomical plane and the direction from the picture's left edge to its right.
+    `plane` is a caption that names the anatomical plane and the direction from the picture's left edge to its right,
+    and the window of a CT.
     """
 
     picture: Image.Image
@@ -47,6 +58,8 @@ def draw_slices(scan: Scan, channel: int | Sequence[int], colours: Mapping[str, 
         present = set(np.unique(labels).tolist())
         shown = tuple(name for name in colours if not present.isdisjoint(scan.legend.get(name, ())))
         outlines = [Outline(np.isin(labels, list(scan.legend[name])), colours[name]) for name in shown]
-        picture = draw(as_pixels(planes), outlines, np.delete(spacing, axis).tolist(), is_2d=is_flat, edge=EDGE)
-        slices.append(Slice(picture, plane, shown))
+        window = clearest_window(planes, np.moveaxis(is_labelled, axis, 0)[position])
+        in_plane = np.delete(spacing, axis).tolist()
+        picture = draw(as_pixels(planes, window), outlines, in_plane, on_body_axes=has_body_axes(scan), edge=EDGE)
+        slices.append(Slice(picture, plane + show_window(window), shown))
     return slices

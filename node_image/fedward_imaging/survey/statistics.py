@@ -143,13 +143,13 @@ def _patients(cases: Iterable[MeasuredCase]) -> int:
 
 
 def counts_as_ct(table: CaseTable, name: str, index: int, cases: Sequence[MeasuredCase], min_cases: int) -> bool:
-    """Return whether a channel is named as a CT, or has no name and is segmented in Hounsfield units.
+    """Return whether a channel is named as a CT, or has no name and is learnt from in Hounsfield units.
 
     Fewer than `min_cases` patients with other scans do not change the result, because it leaves the site.
     """
     if is_ct(name):
         return True
-    if name != UNNAMED_CHANNEL or not table.has_masks:
+    if name != UNNAMED_CHANNEL or not (table.has_masks or table.targets):
         return False
     evident = [case for case in cases if case.measurement.channels[index].scale is Scale.HOUNSFIELD]
     others = [case for case in cases if not case.measurement.channels[index].scale.fits_ct]

@@ -5,6 +5,7 @@ A model's bundle contains a copy of this file, so it imports only NumPy.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Protocol
 
 import numpy as np
@@ -15,15 +16,22 @@ _CONTRAST = 0.226
 """The standard deviation of ImageNet's photographs, to which standardised channels are scaled."""
 
 
-class Scaling(Protocol):
+class Window(Protocol):
+    """A range of intensities."""
+
+    @property
+    def lower(self) -> float: ...
+    @property
+    def upper(self) -> float: ...
+
+
+class Scaling(Window, Protocol):
     """The settings of a channel's normalisation that decide which values map to black and to white."""
 
     @property
     def method(self) -> str: ...
     @property
-    def lower(self) -> float: ...
-    @property
-    def upper(self) -> float: ...
+    def further_windows(self) -> Sequence[Window] | None: ...
 
 
 def grey_range(values: NDArray[np.float32], normalization: Scaling) -> tuple[float, float]:

@@ -34,6 +34,7 @@ from fedward_autoconfig.inputs.channels import (
     earlier_normalization,
 )
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
+from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import ConfigurationError, Draft
 from fedward_autoconfig.training.methods import complete_batch_norms
 from fedward_autoconfig.training.momentum import choose_momentum
@@ -46,16 +47,18 @@ from fedward_protocol.classifier import (
     HEAD_COPIES,
     MULTI_LEVEL_DEPTH,
     Architecture,
+    backbone_passes,
     case_features,
     logit_counts,
     middle_stage,
     refusal_of_privacy,
     refusal_of_volumes,
     rounds_per_penalty,
+    window_count,
 )
+from fedward_protocol.ct_windows import CT_WINDOWS, SOFT_TISSUE
 from fedward_protocol.datasets.channels import channel_name, is_ct
 from fedward_protocol.datasets.patient_split import estimate_training
-from fedward_protocol.dinov2_sizes import COLOURS
 from fedward_protocol.findings import doubt
 from fedward_protocol.networks.row import WholeBackbone
 from fedward_protocol.networks.table import DEFAULT_CLASSIFIER
@@ -63,7 +66,6 @@ from fedward_protocol.plan import Data, DifferentialPrivacy, Training
 from fedward_protocol.profiles import PROFILES
 from fedward_protocol.tasks import CLASSIFICATION
 
-_SOFT_TISSUE = {"method": "window", "lower": -160.0, "upper": 240.0}
 _EIGHT_BITS = {"method": "window", "lower": 0.0, "upper": 255.0}
 
 _PENALTIES = 7
@@ -71,7 +73,7 @@ _STRONGEST_PENALTY = 3000
 """The strongest L2 penalty of a linear head is this number divided by the number of training cases.
 
 The weakest penalty is a thousandth of the strongest, so scikit-learn's C runs from 0.0003 to 0.3. With
-multi-level features, the penalties grow like the number of features.
+multi-level features or several windows, the penalties grow like the number of features.
 """
 _MAX_PENALTY = 1000
 """The limit of `training.penalties`, which only a few cases reach."""
@@ -116,12 +118,12 @@ def configure_classification(draft: Draft, pool: CombinedStatistics, memory_gib:
     # Weights would turn unfitted probabilities into rare diagnoses.
     if not is_cut_short(draft.get("rounds.count"), draft.get("training.penalties")):
         choose_decision_weights(draft, pool)
-    channels = _choose_channels(draft, pool)
+    _choose_channels(draft, pool)
     samples = draft.training_samples(pool.sites.values())
     if backbone := draft.network.whole_backbone:
         _configure_whole_backbone(draft, backbone, pool, samples, memory_gib)
     else:
-        _configure_frozen_blocks(draft, pool, samples, channels, memory_gib)
+        _configure_frozen_blocks(draft, pool, samples, memory_gib)
 
 
 def _configure_whole_backbone(
@@ -161,12 +163,10 @@ def _configure_whole_backbone(
     choose_secure_sum(draft, samples)
 
 
-def _configure_frozen_blocks(
-    draft: Draft, pool: CombinedStatistics, samples: list[int], channels: int, memory_gib: float
-) -> None:
+def _configure_frozen_blocks(draft: Draft, pool: CombinedStatistics, samples: list[int], memory_gib: float) -> None:
     architecture = _choose_network(draft, pool)
     complete_batch_norms(draft)
-    passes = math.ceil(channels / COLOURS)
+    passes = backbone_passes(*_inputs(draft), architecture)
     # A frozen backbone cannot adapt to another scale than that of its pretraining.
     fitting = 0 if architecture.is_frozen else _fitting_cases(passes * _megabytes(architecture), memory_gib)
     pictures = _choose_size(draft, pool, architecture, fitting) * passes
@@ -198,8 +198,8 @@ def _choose_samples(draft: Draft, pool: CombinedStatistics) -> None:
         samples.choose_label_check(affordable=2 * _CHECKED, fewest=_CHECKED)
 
 
-def _choose_channels(draft: Draft, pool: CombinedStatistics) -> int:
-    """Choose `data.modalities` and `training.normalization`, and return the number of channels."""
+def _choose_channels(draft: Draft, pool: CombinedStatistics) -> None:
+    """Choose `data.modalities` and `training.normalization`."""
     kinds = [[channel_name(each.name) for each in site.channels] for site in pool.sites.values()]
     if all(kind in PICTURES for kind in kinds):
         is_colour = all(kind == RGB for kind in kinds)
@@ -209,27 +209,30 @@ def _choose_channels(draft: Draft, pool: CombinedStatistics) -> int:
         wanted = [channel_name(name) for name in draft.choose("data.modalities", RGB if is_colour else GREY, reason)]
     else:
         wanted = choose_modalities(draft, pool)
-    has_lesion = bool(draft.get("data.lesion"))
-    methods = [
-        earlier_normalization(draft, name) or _normalization(name, pool, has_lesion=has_lesion) for name in wanted
-    ]
+    methods = [earlier_normalization(draft, name) or _normalization(draft, name, pool) for name in wanted]
     reason = "; ".join(dict.fromkeys(reason for _, reason in methods))
     draft.choose("training.normalization", [method for method, _ in methods], reason)
     # The crop of a lesion is scaled by itself, and the air beside a CT's soft tissue would count as extreme in it.
-    if not has_lesion:
+    if not draft.get("data.lesion"):
         choose_robust_scaling(draft)
-    return len(wanted)
 
 
-def _normalization(name: str, pool: CombinedStatistics, *, has_lesion: bool) -> tuple[dict[str, Any], str]:
+def _normalization(draft: Draft, name: str, pool: CombinedStatistics) -> tuple[dict[str, Any], str]:
     found = [each for site in pool.sites.values() for each in site.channels if channel_name(each.name) == name]
-    # The window for soft tissue hides lungs and bone, so a channel without a name does not get it.
-    if found and is_ct(name) and all(each.hounsfield for each in found):
-        if has_lesion:
-            return {
-                "method": "zscore"
-            }, "no single CT window suits lung, liver and bone, so each crop is normalised separately"
-        return _SOFT_TISSUE, "CT is clipped to a soft-tissue window"
+    if found and all(each.hounsfield for each in found):
+        if draft.get("data.lesion"):
+            return {"method": "zscore"}, "each crop of a CT is normalised separately, which suits any tissue"
+        windows = {tissue: {"lower": lower, "upper": upper} for tissue, (lower, upper) in CT_WINDOWS.items()}
+        obstacle = draft.capabilities.obstacle_to(Capability.FURTHER_WINDOWS)
+        if obstacle is None and draft.get("model.initial") is None:
+            first, *further = windows.values()
+            reason = "CT is seen in three windows: for lung and bone, for soft tissue, and for the brain"
+            return {"method": "window", **first, "furtherWindows": further}, reason
+        # This window hides lungs and bone, so a channel without a name does not get it.
+        if is_ct(name):
+            cause = obstacle or "the weights of model.initial decide the number of inputs"
+            reason = f"CT is clipped to a soft-tissue window, which hides lung and bone, because {cause}"
+            return {"method": "window", **windows[SOFT_TISSUE]}, reason
     if found and pool.dimensions == 2 and all(each.lower >= 0 and 32 <= each.upper <= 255 for each in found):
         return _EIGHT_BITS, "8-bit images keep their original contrast"
     if pool.dimensions == 3 and pool.is_masked:
@@ -320,8 +323,13 @@ def _case_features(draft: Draft, *, multi_level: bool | None = None) -> int:
     """Return the number of a linear head's inputs, by default with the job's own `multi_level`."""
     if multi_level is None:
         multi_level = bool(draft.get("model.network.args.multi_level"))
-    data = Data.model_validate(draft.get("data"))
-    return case_features(data, Training(patch=draft.get("training.patch")), multi_level=multi_level)
+    return case_features(*_inputs(draft), Architecture.model_validate({"multi_level": multi_level}))
+
+
+def _inputs(draft: Draft) -> tuple[Data, Training]:
+    """Return the job's data, and the settings of its training that shape the backbone's input, as far as chosen."""
+    chosen = {name: value for name in ("patch", "normalization") if (value := draft.get(f"training.{name}"))}
+    return Data.model_validate(draft.get("data")), Training.model_validate(chosen)
 
 
 def _choose_exact_head(draft: Draft, pool: CombinedStatistics, samples: list[int]) -> None:
@@ -338,7 +346,8 @@ def _choose_exact_head(draft: Draft, pool: CombinedStatistics, samples: list[int
     if middle_stage(count) * ROUNDS_PER_PENALTY < ROUNDS_TO_CONVERGE:
         count = 1  # the middle penalty would not converge, and it is final if no validation score selects another
     reason = f"L2 penalties to try for about {sum(samples):,} training {unit}; validation selects the best"
-    widening = _case_features(draft) / _case_features(draft, multi_level=False)
+    _, training = _inputs(draft)
+    widening = window_count(training) * _case_features(draft) / _case_features(draft, multi_level=False)
     scale = min(widening * _STRONGEST_PENALTY / sum(samples), _MAX_PENALTY)
     strongest = round(2 * math.log10(scale)) - (_PENALTIES - count) // 2
     penalties = [float(f"{10 ** ((strongest - step) / 2):.1g}") for step in range(count)]

@@ -27,6 +27,7 @@ from fedward_autoconfig.spec.draft import ConfigurationError, Draft
 from fedward_protocol.classifier import (
     CHANGED_HEAD_COPIES,
     architecture_of,
+    backbone_passes,
     has_exact_head,
     has_volumes,
     head_inputs,
@@ -242,7 +243,7 @@ def _segmentation_seconds(plan: Plan, site: Statistics) -> float | None:
     if network.row.is_probe:
         across = network.slice_axis(len(patch))
         slices = 1 if across is None else site.extent[across] / site.spacing[across]
-        return slices * crop_cost(patch) * _backbone_passes(plan) * _BACKBONE_S
+        return slices * crop_cost(patch) * math.ceil(len(plan.data.modalities) / COLOURS) * _BACKBONE_S
     if network.row.slices:
         return math.prod(patch) * network.row.slices.work_per_pixel / _WORK_PER_SECOND
     topology = _topology(plan, site)
@@ -254,17 +255,13 @@ def _segmentation_seconds(plan: Plan, site: Statistics) -> float | None:
 def _classification_seconds(plan: Plan, site: Statistics) -> float:
     """Return the CPU time of one pass of a case through the classifier."""
     patch = plan.training.patch
-    pixels: float = patch[0] * patch[1] * _backbone_passes(plan)
+    architecture = architecture_of(plan.model)
+    pixels: float = patch[0] * patch[1] * backbone_passes(plan.data, plan.training, architecture)
     if plan.model.network_row.whole_backbone:
         same_encoder = DEFAULT_SLICE_NETWORK.slices
         assert same_encoder is not None
         return pixels * same_encoder.work_per_pixel / _WORK_PER_SECOND
-    architecture = architecture_of(plan.model)
     if has_volumes(plan.training) and len(site.spacing) == len(patch):
         pixels *= min(patch[2], site.extent[architecture.slice_axis] / site.spacing[architecture.slice_axis])
     backward = 2 * architecture.trained_blocks / architecture.depth
     return (1 + backward) * _BACKBONE_S * pixels / _BACKBONE_PIXELS
-
-
-def _backbone_passes(plan: Plan) -> int:
-    return math.ceil(len(plan.data.modalities) / COLOURS)

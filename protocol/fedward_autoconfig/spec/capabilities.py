@@ -48,6 +48,12 @@ class Capability(Enum):
     NUMBERING_CLASH = Requirement(Release(0, 14), "numbers that clash", "numberingClash", is_in_jobs=False)
     NO_CHANNELS = Requirement(Release(0, 14), "no channels or labels", "lacksChannels", is_in_jobs=False)
     COMPONENT_SHARE = Requirement(Release(0, 14), "a rule for further components", "training.componentShare")
+    FURTHER_WINDOWS = Requirement(
+        Release(0, 14),
+        "several windows for a channel",
+        "training.normalization",
+        lambda channels: any(each.get("furtherWindows") for each in channels),
+    )
     # Without a field, because a job waits for this one instead of being refused.
     SECURE_SUM = Requirement(Release(0, 14), "secure aggregation")
 

@@ -97,6 +97,13 @@ class DifferentialPrivacy(Frozen):
         return self
 
 
+class Window(Frozen):
+    """A range of intensities that is shown from black to white."""
+
+    lower: Annotated[float, Field(description="Lower end of the window")]
+    upper: Annotated[float, Field(description="Upper end of the window")]
+
+
 class Normalization(Frozen):
     """How the intensities of one channel are scaled."""
 
@@ -111,11 +118,26 @@ class Normalization(Frozen):
     upper: Annotated[float, Field(description="Upper end of the window")] = 1000.0
     mean: Annotated[float, Field(description="Subtracted after clipping to the window")] = 0.0
     std: Annotated[float, Field(gt=0, description="Divisor after clipping to the window")] = 500.0
+    further_windows: (
+        Annotated[
+            tuple[Window, ...],
+            Field(
+                min_length=1,
+                max_length=2,
+                description="Other windows in which a classifier also sees the channel. A linear head encodes each "
+                "separately, and a fine-tuned network takes them as colours",
+            ),
+            AppliesTo(CLASSIFICATION),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
 
     @model_validator(mode="after")
     def _window_has_a_width(self) -> Normalization:
-        if self.lower >= self.upper:
+        if self.lower >= self.upper or any(window.lower >= window.upper for window in self.further_windows or ()):
             raise ValueError("lower must be below upper")
+        if self.further_windows and self.method != "window":
+            raise ValueError("furtherWindows needs the method window")
         return self
 
 

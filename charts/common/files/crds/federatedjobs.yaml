@@ -746,6 +746,25 @@ spec:
                           default: 500.0
                           minimum: 0
                           exclusiveMinimum: true
+                        furtherWindows:
+                          type: array
+                          description: 'Other windows in which a classifier also sees the channel. A linear head encodes each
+                            separately, and a fine-tuned network takes them as colours. Task: classification'
+                          minItems: 1
+                          maxItems: 2
+                          items:
+                            type: object
+                            description: A range of intensities that is shown from black to white.
+                            required:
+                            - lower
+                            - upper
+                            properties:
+                              lower:
+                                type: number
+                                description: Lower end of the window
+                              upper:
+                                type: number
+                                description: Upper end of the window
                   robustScaling:
                     type: boolean
                     description: Whether padding becomes background and a few extreme voxels are clipped before zscore or

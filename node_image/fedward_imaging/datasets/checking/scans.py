@@ -52,7 +52,7 @@ class Scan:
         affine: voxel indices to millimetres, 4 × 4.
         legend: the values in `labels` by label. Where masks overlap, a value belongs to several labels.
         findings: the codes of the warnings about this case.
-        is_turned: `Grid.is_turned` of the first channel's file; set for classification only.
+        is_turned: `Grid.is_turned` of the first channel's file.
         slices: the slices whose labels are known, if the dataset has undrawn slices. The others have the label
             `IGNORE`.
         lesion: the place of the lesion, if the case is read for a classifier of lesions and has one.
@@ -183,14 +183,13 @@ def with_images(label_map: LabelMap, case: Case, channels: Sequence[str]) -> Sca
         labels = labels.copy(order="F")
     if _has_label_for_background(labels, label_map.legend):
         findings.add(Code.LABEL_COVERS_MOST)
-    is_turned = case.lesion is not None and reference.grid.is_turned
     scan = Scan(
         image,
         labels,
         reference.affine,
         label_map.legend,
         frozenset(findings),
-        is_turned,
+        reference.grid.is_turned,
         has_position=reference.has_position,
     )
     has_undrawn_slices = case.skips_slices and labels.shape[2] > 1 and not case.is_blank

@@ -211,11 +211,10 @@ def test_shared_noise_needs_one_setting_and_lets_the_head_move_farther():
     assert shared.training.optimizer.lr / own.training.optimizer.lr == pytest.approx(3**0.5, rel=0.05)
 
 
-def test_sagittal_ct_is_cut_along_its_coarse_axis_and_shown_in_a_fixed_window():
+def test_sagittal_ct_is_cut_along_its_coarse_axis():
     plan = plan_for(hospital(shape=(30, 256, 256), spacing=(4, 0.6, 0.6), channels=["ct"]))
 
     assert (architecture_of(plan.model).slice_axis, plan.training.patch) == (0, (224, 224, 24))
-    assert (plan.training.normalization[0].lower, plan.training.normalization[0].upper) == (-160, 240)
 
 
 @pytest.mark.parametrize(

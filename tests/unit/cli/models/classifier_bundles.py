@@ -18,7 +18,13 @@ from tests.unit.node.trainer import program_agent as agent
 from fedward_cli.folders.bundles import write_classifier_bundle
 from fedward_cli.folders.run import Folder
 from fedward_protocol.classifier import scored_classes
+from fedward_protocol.plan import Normalization
 from fedward_protocol.tensors import read_tensors, write_tensors
+
+SEVERAL_WINDOWS = Normalization(
+    method="window", further_windows=[{"lower": -160, "upper": 240}, {"lower": 0, "upper": 100}]
+)
+"""The scaling of a channel that is named CTA."""
 
 
 def write_scans(folder, *, is_volume):
@@ -42,6 +48,9 @@ def untrained_bundle(
         plan = classifier_plan(
             (DIAGNOSIS, SHAPE), channels, args={"trained_blocks": trained_blocks, **args}, patch=patch, lesion=lesion
         )
+    if "CTA" in channels:
+        scalings = tuple(SEVERAL_WINDOWS if name == "CTA" else Normalization(method="zscore") for name in channels)
+        plan = plan.model_copy(update={"training": plan.training.model_copy(update={"normalization": scalings})})
     rule = {"decision_weights": decision_weights, "class_level": class_level}
     plan = plan.model_copy(update={"data": plan.data.model_copy(update=rule)})
     tensors = read_tensors(agent.create_model(plan, tmp_path))

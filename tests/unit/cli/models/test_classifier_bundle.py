@@ -16,7 +16,9 @@ MULTI_LEVEL = {"depth": 7, "multi_level": True}
 @pytest.mark.parametrize(
     ("channels", "patch", "trained_blocks", "args"),
     [
-        (("CT",), [28, 14, 3], 0, {}),
+        (("CTA",), [28, 14, 3], 0, {}),
+        pytest.param(("CTA",), [28, 14, 3], 1, {}, marks=pytest.mark.thorough),
+        pytest.param(("CTA",), [48, 32], "all of a MobileNet", {}, marks=pytest.mark.thorough),
         (("CT",), [28, 14, 3], 0, MULTI_LEVEL),
         (("T2",), [28, 14, 3], 1, {}),
         (("red", "green", "blue"), [28, 14], 1, {}),

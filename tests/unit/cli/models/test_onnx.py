@@ -106,7 +106,7 @@ def test_a_network_for_volumes_gives_the_logits_of_pytorch(network, patch, expor
 )
 def test_a_classifier_gives_the_probabilities_of_predict(patch, trained_blocks, export, tmp_path):
     args = {} if trained_blocks else {"depth": 7, "multi_level": True}
-    bundle = untrained_bundle(("T2",), patch, trained_blocks, tmp_path, **args)
+    bundle = untrained_bundle(("T2" if trained_blocks else "CTA",), patch, trained_blocks, tmp_path, **args)
     write_scans(tmp_path / "scans", is_volume=len(patch) == 3)
     if len(patch) == 3:  # with fewer slices
         models.save(tmp_path / "scans/short.nii.gz", models.draw()[0][4:12, 4:12, 4:12], models.AFFINE)

@@ -29,6 +29,7 @@ from fedward_cli.study.pages import as_html
 from fedward_cli.study.review import review
 from fedward_imaging.datasets.checking import Images
 from fedward_imaging.datasets.inputs import find_scans
+from fedward_imaging.io.grids import Grid
 from fedward_imaging.outlines import as_jpeg, colour
 from fedward_node.gateway.audit_log.audit import AuditLog
 from fedward_protocol.label_check.evidence import Evidence
@@ -97,7 +98,7 @@ def outlines(folder, scans=10, drawn=None):
     """The confidence rises with a scan's number, but the last one has a note. `drawn` collects those that are drawn."""
     from fedward_imaging.segmentation.prediction.predictor import Prediction, RegionSize
 
-    scan = Images(np.random.default_rng(0).random((1, 64, 64, 1), np.float32), np.eye(4), None)
+    scan = Images(np.random.default_rng(0).random((1, 64, 64, 1), np.float32), np.eye(4), Grid((1, 1, 1), np.eye(4)))
     mask = np.pad(np.ones((20, 20, 1), bool), ((22, 22), (22, 22), (0, 0)))
     drawn = set() if drawn is None else drawn
 
@@ -200,7 +201,7 @@ def test_of_1000_predictions_the_page_has_the_most_doubtful_and_stays_small_and_
 def test_findings_come_before_empty_masks_unless_the_region_is_expected(tmp_path):
     from fedward_imaging.segmentation.prediction.predictor import Prediction, RegionSize
 
-    scan = Images(np.random.default_rng(0).random((1, 8, 8, 1), np.float32), np.eye(4), None)
+    scan = Images(np.random.default_rng(0).random((1, 8, 8, 1), np.float32), np.eye(4), Grid((1, 1, 1), np.eye(4)))
     page = OutlinesPage(["image"], ["lesion"])
 
     def add(name, mask, notes=(), **fields):

@@ -22,7 +22,7 @@ def test_a_mobilenet_reads_its_earlier_channels_in_their_new_places(tmp_path):
 
     assert load_initial(later, tmp_path / "model.safetensors", second.model_dump(mode="json", by_alias=True)) == []
 
-    ct, pet, adc = torch.rand(3, 2, 32, 32)
-    expected = earlier.backbone(torch.stack([ct, pet], dim=1))
-    assert torch.allclose(later.backbone(torch.stack([pet, adc, ct], dim=1)), expected, atol=1e-3)
-    assert not torch.allclose(later.backbone(torch.stack([ct, adc, pet], dim=1)), expected, atol=1e-3)
+    ct, pet, adc = torch.rand(3, 2, 3, 32, 32)  # each in three windows
+    expected = earlier.backbone(torch.cat([ct, pet], dim=1))
+    assert torch.allclose(later.backbone(torch.cat([pet, adc, ct], dim=1)), expected, atol=1e-3)
+    assert not torch.allclose(later.backbone(torch.cat([ct, adc, pet], dim=1)), expected, atol=1e-3)

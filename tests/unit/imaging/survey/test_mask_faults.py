@@ -3,9 +3,12 @@
 import numpy as np
 import pytest
 from scipy import ndimage
+from tests.unit.imaging.ct_slices import disc, head
 from tests.unit.imaging.survey.sites import ball, ct, describe, save
 
+from fedward_imaging.hounsfield import scale_of
 from fedward_imaging.survey import survey
+from fedward_imaging.survey.edges import Edges, better_fit, measure_edges
 
 CASES = tuple(f"{number:02}" for number in range(12))
 
@@ -64,6 +67,22 @@ def test_what_only_resembles_a_fault_gets_no_warning(tmp_path, sound):
 )
 def test_a_fault_of_all_masks_is_named_with_its_cause(tmp_path, mask, cause):
     assert cause in warnings_of(tmp_path, CASES, mask=mask)["MasksMisplaced"].message
+
+
+@pytest.mark.parametrize("shift", [0, 1])
+@pytest.mark.parametrize("contrast", [0, 30])
+def test_masks_of_lesions_in_a_skull_are_misplaced_only_if_other_scans_show_them(contrast, shift):
+    random = np.random.default_rng(2)
+    edges = []
+    for _ in range(100):
+        (x, y), radius = random.uniform(38, 58, 2), random.uniform(22, 32)
+        angle, far = random.uniform(0, 2 * np.pi), random.uniform(0, radius - 14)
+        lesion = disc(x + far * np.cos(angle), y + far * np.sin(angle), random.uniform(4, 9))
+        image = (head(x, y, radius) + contrast * lesion).astype(np.float32)[None, ..., None]
+        edges.append(measure_edges(image, [scale_of(image)], lesion[..., None]))
+    paired = [Edges(each.scan, edges[number - shift].labels) for number, each in enumerate(edges)]
+
+    assert bool(better_fit(paired, [str(number) for number in range(100)])) == bool(contrast and shift)
 
 
 def test_a_sequence_that_is_a_copy_of_another_is_named(tmp_path):
