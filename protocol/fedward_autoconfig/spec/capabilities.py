@@ -50,6 +50,12 @@ class Capability(Enum):
     SUMMED_TESTS = Requirement(Release(0, 14), "a sum of the tests", "sumsTests", is_in_jobs=False)
     SMALL_TEST = Requirement(Release(0, 14), "a small test", "data.smallTest", is_used=bool)
     COMPONENT_SHARE = Requirement(Release(0, 14), "a rule for further components", "training.componentShare")
+    FURTHER_WINDOWS = Requirement(
+        Release(0, 14),
+        "several windows for a channel",
+        "training.normalization",
+        lambda channels: any(each.get("furtherWindows") for each in channels),
+    )
     # Without a field, because a job waits for this one instead of being refused.
     SECURE_SUM = Requirement(Release(0, 14), "secure aggregation")
 
