@@ -213,6 +213,10 @@ class TaskRecord(Record):
         """A classifier's targets with their classes and decision thresholds; None for any other task."""
         return None
 
+    def thresholds(self) -> dict[str, float]:
+        """Return the final model's decision thresholds by class, or its smallest sizes by region."""
+        raise NotImplementedError
+
     def size_rule(self, region: str) -> str:
         """Return when a scan is positive for one of the `scored_regions`, and where that rule comes from."""
         raise NotImplementedError
@@ -245,6 +249,9 @@ class Segmentation(TaskRecord):
     @property
     def scored_regions(self) -> tuple[str, ...]:
         return self.regions
+
+    def thresholds(self) -> dict[str, float]:
+        return self.smallest_sizes
 
     @property
     def has_2d_regions(self) -> bool:

@@ -9,7 +9,6 @@ from fedward_protocol.initial_names import number_by_outputs
 from fedward_protocol.plan import Data, LabelValue, Training, metric_name
 from fedward_protocol.plan.scaling import default_normalization, implied_normalization
 from fedward_protocol.scores.known_metrics import Direction, direction_of, needs_direction
-from fedward_protocol.tasks import SEGMENTATION
 
 
 def direction_for(metric: str, spec: FederatedJobSpec) -> Direction:
@@ -49,9 +48,12 @@ def training_of(spec: FederatedJobSpec, capabilities: Capabilities) -> Training:
 def _mirror(spec: FederatedJobSpec) -> tuple[int, ...] | None:
     """Return the axes of a built-in segmentation. Without them, a trainer would guess them from the labels' names."""
     network = spec.model.network
-    is_unused = spec.built_in_task is not SEGMENTATION or (network is not None and network.row.is_probe)
+    task = spec.built_in_task
+    is_unused = task is None or not task.has_regions or (network is not None and network.row.is_probe)
     if spec.training.mirror is not None or is_unused:
         return spec.training.mirror
+    if not spec.rounds.count:
+        return None  # an evaluation keeps the axes of its model
     axis = network.args.get("mirror_axis") if network else None
     return (axis,) if isinstance(axis, int) and axis in range(3) else ()
 

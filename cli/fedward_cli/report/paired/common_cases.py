@@ -67,9 +67,7 @@ def _evaluation(run: Trained, source: Source, patients: Mapping[int, str]) -> Si
     metrics = {metric_name(name): mean for name, mean in Scores(scores).items()}
     plan, result = run.required_plan(), run.result
     plan = plan.model_copy(update={"evaluation": plan.evaluation.model_copy(update={"noise": None})})
-    thresholds = result.decision_rule.thresholds() if result.decision_rule else {}
-    if result.segmentation:
-        thresholds = result.segmentation.smallest_sizes
+    thresholds = result.task_record.thresholds() if result.task_record else {}
     evaluations = Evaluations(run.files.trainer(source.site), plan)
     # A sample is not stored, so the run's folder stays as it is.
     evaluated = program.Result(0, metrics, scores=scores)

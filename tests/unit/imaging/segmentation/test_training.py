@@ -200,7 +200,10 @@ def test_settings_that_contradict_each_other_are_refused_at_the_hub(training, me
 def test_a_stored_plan_without_axes_mirrors_as_its_release_did(labels, training, axes):
     from fedward_autoconfig.segmentation.sides import mirrored_axes
 
-    assert mirrored_axes(a_plan(labels, **training)) == axes
+    plan = a_plan(**training)
+    # A region's name has only Latin letters, but its label can have any.
+    data = plan.data.model_copy(update={"regions": {f"region{n}": (label,) for n, label in enumerate(labels)}})
+    assert mirrored_axes(plan.model_copy(update={"data": data})) == axes
 
 
 def test_turned_and_mirrored_crops_keep_image_and_label_together(tmp_path):
