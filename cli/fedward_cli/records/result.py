@@ -124,6 +124,11 @@ class SiteResult(Record):
         """Whether the site has a `minCases`, or is too old to state that."""
         return Trait.MAY_WITHHOLD_SCORES in self.traits
 
+    @property
+    def test_patients(self) -> int | None:
+        """The number of test patients, if the site has stated it."""
+        return next((each.patients for each in self.patients if (each.split, each.column) == ("test", "")), None)
+
     def may_withhold_in_test(self, metrics: Collection[str]) -> bool:
         """Return whether the model's results can be why the site's test has only these metrics."""
         if WITHHELD in metrics:

@@ -29,7 +29,8 @@ def part_of_test(site: SiteResult, test: pb.Evaluation, *, is_beside_total: bool
     may_withhold = site.may_withhold_in_test(test.metrics)
     part = SiteEvaluation(means(test.metrics), Summaries.read(test.summaries), may_withhold=may_withhold)
     has_cells = any(each != Histogram() for each in part.summaries.histograms.values())
-    if is_beside_total and not (part.scored or has_cells or test.patients.patients or WITHHELD in test.metrics):
+    has_size = test.patients.patients or site.test_patients
+    if is_beside_total and not (part.scored or has_cells or has_size or WITHHELD in test.metrics):
         # It has no test of minCases patients, whatever their diagnoses. Without a sum, a rare class can be the reason.
         return SiteEvaluation({})
     return replace(part, withholds_all=part.is_empty and (site.may_withhold or WITHHELD in test.metrics))

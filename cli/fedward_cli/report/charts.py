@@ -79,7 +79,7 @@ def plot(title: str, records: tuple[RoundRecord, ...], metric: str, result: Resu
 
     The vertical axis runs from 0 to 1, and is extended if values lie outside that range.
     """
-    overall = (_name_of_overall(metric, records), data.overall_curve(records, metric))
+    overall = (_name_of_overall(metric, records, result), data.overall_curve(records, metric))
     return _plot(title, data.curves(records, metric), overall, result, least_top=1.0)
 
 
@@ -137,7 +137,10 @@ def _plot(
     )
 
 
-def _name_of_overall(metric: str, records: Sequence[RoundRecord]) -> str:
+def _name_of_overall(metric: str, records: Sequence[RoundRecord], result: Result) -> str:
+    may_be_withheld = any(site.may_withhold for site in result.sites_of("validation"))
+    if may_be_withheld and result.scores and metric not in result.metrics:
+        return "sites that released it"
     if metric == AUC and pooled_aucs(records):
         return "pooled"
     return "overall" if name_of_mean(metric) == metric else "mean of the sites"

@@ -27,6 +27,11 @@ def no_headline(term: str, name: str) -> str:
     )
 
 
+def no_own_scores(sites: Sequence[str]) -> str:
+    """Return the sentence that explains the empty rows of a secure sum's members."""
+    return f"The test includes {listed(sites)}, whose own scores are withheld because they could reveal a small group."
+
+
 def of_classes(scored: int, classes: int) -> str:
     """Return the end of a phrase on a mean of classes, if that lacks some of the model's classes."""
     return f"; {scored} of the {classes} classes have an AUC" if 0 < scored < classes else ""

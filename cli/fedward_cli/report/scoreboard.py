@@ -213,6 +213,14 @@ class SplitScores:
         """A sentence that says that the main score exists only for some sites; empty otherwise."""
         return partial.no_headline(self.term, self.name(*self.main)) if self._is_withheld else ""
 
+    @property
+    def why_no_own_scores(self) -> str:
+        """A sentence on the members of a secure sum that have no score of their own; empty if there are none."""
+        members = self._result.summed_test.members if self._result.summed_test else ()
+        scored = {site for site, _, _ in self._all}
+        silent = [site for site in self.summed if site in members and site not in scored]
+        return partial.no_own_scores(silent) if silent else ""
+
     def size(self, site: str, scores: Iterable[Score | None]) -> str:
         """Return whom a site's scores cover. Rounded scores have no counts, so the whole test stands in."""
         if site in self.summed:
@@ -222,8 +230,7 @@ class SplitScores:
 
     def tested_patients(self, site: str) -> int | None:
         """Return the number of test patients that a site has stated."""
-        counts = (count for each in self._result.sites if each.name == site for count in each.patients)
-        return next((each.patients for each in counts if (each.split, each.column) == ("test", "")), None)
+        return next((each.test_patients for each in self._result.sites if each.name == site), None)
 
     def of_some_sites(self) -> Table:
         """Return a row for each partial score of the metrics that the split's tables show."""

@@ -11,8 +11,8 @@ from tests.unit.cli.report.scored_runs import ended as ended_program
 from tests.unit.protocol.job_tokens import job_token
 
 import fedward
-from fedward_cli.records import Score
-from fedward_cli.report import wording
+from fedward_cli.records import Score, read_rounds
+from fedward_cli.report import charts, wording
 from fedward_cli.report.classifier import matrices_of
 from fedward_cli.report.comparison import RunComparison
 from fedward_cli.report.content import Report
@@ -36,7 +36,7 @@ SITES = {"north": (14, 9, 8), "south": (12, 10, 6), "east": (15, 8, 2)}
 MIN_CASES = 5
 
 
-def study(out, sites=SITES, members=tuple(SITES), *, has_total=True):
+def study(out, sites=SITES, members=tuple(SITES), *, has_total=True, stated=()):
     """Return the report of a job whose `members` have summed their tests, and each site's labels and probabilities."""
     plan = plan_of(sites, [{"name": "diagnosis", "classes": CLASSES}], sendsCountsAndSizes=True)
     layout = layout_of_sum(plan)
@@ -55,8 +55,9 @@ def study(out, sites=SITES, members=tuple(SITES), *, has_total=True):
             }
             vectors.append(layout.encode(Summand(layout.numbers_of(given, patients), frozenset())))
             allowance = Allowance.of_token(job_token(site=site, min_cases=MIN_CASES), plan)
-            own = main_scores(given, len(labels), allowance, plan)
+            own = main_scores(given, len(labels), (), allowance, plan)
             test = pb.Evaluation(model_digest=MODEL.digest, test=True, is_summed=True, main_scores=own)
+        if site in (*members, *stated):
             status.patients["test"].patients = len(labels)
         statuses.append(status)
         tests.append(pb.Observation(site_test=pb.SiteTest(site=site, evaluation=test)))
@@ -146,6 +147,21 @@ def test_a_site_that_is_too_small_for_the_sum_leaves_the_headline(tmp_path):
     assert [each.test for each in report.result.problems if "west" in each.detail and each.test] == ["empty"]
 
 
+def test_a_site_that_has_stated_its_tests_size_and_withholds_all_scores_takes_the_headline(tmp_path):
+    report, _ = study(tmp_path, SITES | {"west": (3, 3, 3)}, stated=["west"])
+
+    assert report.board[0].headline is None
+    assert {score.withheld_by for score in report.result.partial_scores} == {("west",)}
+
+
+def test_the_report_says_that_a_member_without_own_scores_is_in_the_test(tmp_path, summed):
+    report, _ = study(tmp_path, SITES | {"east": (3, 3, 2)})
+
+    assert "east" in report.board[0].why_no_own_scores
+    assert all(report.board[0].why_no_own_scores in text for text in texts(tmp_path))
+    assert not summed[0].board[0].why_no_own_scores
+
+
 def test_a_class_that_a_late_site_withholds_is_that_of_the_members(tmp_path):
     report, _ = study(tmp_path, SITES | {"late": (30, 20, 2)})
 
@@ -193,6 +209,19 @@ def test_a_programs_metric_that_a_site_may_have_withheld_is_not_overall(tmp_path
     result = ended_program(tmp_path, {}, tests, statuses=[pb.SiteStatus(name=site, traits=traits) for site in tests])
 
     assert {score.site for score in result.scores if score.metric == "precision"} == {"north", *[""] * is_overall}
+
+
+@pytest.mark.parametrize(("traits", "is_overall"), [([Trait.MAY_WITHHOLD_SCORES], False), ([], True)])
+def test_a_learning_curve_that_lacks_a_withholding_site_is_not_called_overall(tmp_path, traits, is_overall):
+    reports = {
+        "north": {"metrics": {"dice": pb.MeanMetric(sum=7, count=10)}},
+        "south": {"metrics": {"loss": {"count": 9}}},
+    }
+    statuses = [pb.SiteStatus(name=site, traits=traits) for site in reports]
+    result = ended_program(tmp_path, reports, statuses=statuses)
+    records = tuple(each.model_copy(update={"evaluated_round": n}) for each in read_rounds(tmp_path) for n in (1, 2))
+
+    assert (charts.plot("Dice", records, "dice", result).mean.name == "overall") == is_overall
 
 
 @pytest.mark.parametrize(("bound", "shown"), [(0.0004, "≈0.983"), (0.005, "≈0.98"), (0.017, "≈1.0")])
