@@ -59,13 +59,13 @@ def overall(out, metric="dice"):
 
 
 def test_masks_are_paired_with_a_run_and_corrected_ground_truth_is_scored_again(tmp_path):
-    north = write_site(tmp_path / "north", range(10))
+    north, east = write_site(tmp_path / "north", range(10)), write_site(tmp_path / "east", range(10, 13))
     run, tool = tmp_path / "run", tmp_path / "tool"
     settings = ["model.network={name: UNet, args: {channels: [4, 8], strides: [2]}}", "training.localSteps=1"]
     options = ["--rounds=1", "--test-fraction=0.4", *(f"--set={each}" for each in settings)]
-    fedward("run", f"--site=north={north}", *options, "--out", run)
+    fedward("run", f"--site=north={north}", f"--external-site=east={east}", *options, "--out", run)
     tested = [int(case[4:]) for case, row in case_rows(run, "north").items() if row["split"] == "test"]
-    masks = write_masks(tmp_path / "nnunet", range(10))
+    masks = write_masks(tmp_path / "nnunet", range(13))
 
     printed = fedward("evaluate", masks, north, "--patients-of", run, "--out", tool)
 
@@ -81,6 +81,13 @@ def test_masks_are_paired_with_a_run_and_corrected_ground_truth_is_scored_again(
     assert "no model" in fedward("predict", tool, north / "images", "--out", tmp_path / "labels", code=2)
     own = np.mean([float(case_rows(run, "north")[f"case{number}"]["dice"]) for number in tested])
     assert f"{expected - own:+.3f}" in fedward("report", run, tool)
+
+    fedward("evaluate", masks, north, east, "--patients-of", run, "--out", tmp_path / "both")
+    scores = read_result(tmp_path / "both").scores
+    by_split = {each.split: each.value for each in scores if (each.metric, each.site, each.label) == ("dice", "", "")}
+    at_east = np.mean([models.dice(shifted(number), draw(number)[1]) for number in range(10, 13)])
+    assert by_split == pytest.approx({"test": expected, "external": at_east}, abs=1e-4)
+    assert "external,east,all,,,3" in (tmp_path / "both/tables/patients.csv").read_text()
 
     save(masks / f"case{tested[0]}.png", draw(tested[0])[1])
     assert "different settings" in fedward("evaluate", masks, north, "--patients-of", run, "--out", tool, code=2)

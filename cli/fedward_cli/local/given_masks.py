@@ -71,15 +71,16 @@ def masks_job(
     if not masks.names:
         raise InputError(f"No trained model and no masks found in {path}.")
     wanted = None
+    external_to_run: set[str] = set()
     if patients_of:
         run = Run.open(patients_of)
         spec = _settings_of(run)
-        wanted = _held_out_by(run, folders)
+        wanted, external_to_run = _held_out_by(run, folders)
         folders = {site: folder for site, folder in folders.items() if site in wanted}
     else:
         spec = _settings_from_data(folders)
 
-    def load(arguments: Mapping[str, str]) -> JobFile:
+    def load(arguments: Mapping[str, Any]) -> JobFile:
         network = {"name": GIVEN_MASKS, "args": arguments}
         external = Override("evaluation.externalSites", sorted(folders), "DATASET")
         given = spec | {"model": {"network": network}, "rounds": {"count": 0}}
@@ -97,7 +98,10 @@ def masks_job(
         for site in with_label_maps:
             _check_predicted_values(site, found[site.name])
     scored = {site: ScoredMasks(folder=masks.root, cases=frozenset(map(case_key, own))) for site, own in found.items()}
-    return replace(load({"folder": masks.root.name, "digest": _digest(masks, found)}), masks=scored)
+    arguments: dict[str, Any] = {"folder": masks.root.name, "digest": _digest(masks, found)}
+    if external_to_run and external_to_run != scored.keys():
+        arguments["external"] = sorted(external_to_run)
+    return replace(load(arguments), masks=scored)
 
 
 def _settings_of(run: Run) -> dict[str, Any]:
@@ -107,17 +111,23 @@ def _settings_of(run: Run) -> dict[str, Any]:
     return settings | {"data": settings["data"] | {"dataset": "data"}}
 
 
-def _held_out_by(run: Run, folders: Mapping[str, Path]) -> dict[str, set[str]]:
-    """Return the names of the cases that a run has held out, for each site that has the same folder or name."""
+def _held_out_by(run: Run, folders: Mapping[str, Path]) -> tuple[dict[str, set[str]], set[str]]:
+    """Return the names of the cases that a run has held out, for each site that has the same folder or name.
+
+    The second result has those of these sites that were external to the run.
+    """
     by_folder = {folder.resolve(): site for site, folder in folders.items()}
     wanted = defaultdict(set)
+    external_to_run = set()
     for key, case in held_out_cases(run).items():
         site = by_folder.get(key.data.resolve(), case.site)
         if site in folders:
             wanted[site].add(key.case)
+            if case.split == "external":
+                external_to_run.add(site)
     if not wanted:
         raise InputError(f"--patients-of {run.folder}: has scored no held-out patient of {listed(folders)}")
-    return wanted
+    return wanted, external_to_run
 
 
 def _settings_from_data(folders: Mapping[str, Path]) -> dict[str, Any]:

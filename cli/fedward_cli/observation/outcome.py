@@ -238,8 +238,13 @@ def result_of(
 
 
 def _as_shown(evaluations: Evaluations, plan: Plan) -> Evaluations:
-    """Call the scores of given masks a test, because nothing shows that the sites are new to whoever made them."""
-    return {"test": evaluations["external"]} if plan.scores_masks and evaluations else evaluations
+    """Sort the scores of given masks, which the job has all scored as external, into the splits of the report."""
+    if not (plan.scores_masks and evaluations):
+        return evaluations
+    shown: Evaluations = {}
+    for site, evaluation in evaluations["external"].items():
+        shown.setdefault("external" if plan.is_reported_as_external(site) else "test", {})[site] = evaluation
+    return shown
 
 
 def _without_partial(metrics: dict[str, float], coverage: Coverage, *, is_pooled: bool) -> dict[str, float]:

@@ -478,7 +478,8 @@ class Result(Record):
     def sites_of(self, split: Split) -> list[SiteResult]:
         """Return the sites whose patients the scores of a split can cover."""
         if self.scored_masks:
-            return list(self.sites) if split == "test" else []
+            external = {score.site for score in self.scores if score.split == "external"}
+            return [site for site in self.sites if split == ("external" if site.name in external else "test")]
         return [site for site in self.sites if site.is_external == (split == "external")]
 
     @property

@@ -344,6 +344,8 @@ def _meaning_of_test(result: Result) -> str:
 
 
 def _meaning_of_external(result: Result) -> str:
+    if result.scored_masks:
+        return "datasets on which the run was only tested; the tool or reader may have learnt from them"
     sites = [site for site in result.sites if site.is_external]
     overlap = overlap_of("external", result)
     if overlap == "found":
@@ -363,6 +365,8 @@ def split_term(split: Split, result: Result) -> str:
     """Return what a reader calls a split. Only the patients of another hospital are "external"."""
     if split != "external":
         return split
+    if result.scored_masks:
+        return "separate test"  # nothing shows that these sites are new to whoever made the masks
     if overlap_of(split, result) == "found":
         # Some cases of a begun or a private job could not be left out.
         return "non-independent test"

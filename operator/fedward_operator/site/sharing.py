@@ -15,6 +15,7 @@ from fedward_operator.api.policy_status import MOST_EARLIER_STATISTICS, Inspecte
 from fedward_operator.api.site import PublishedDataset
 from fedward_protocol.datasets.inspection import pack_statistics, unpack_statistics
 from fedward_protocol.datasets.small_groups import FEWEST_CHANGES, is_small_group
+from fedward_protocol.datasets.statistics import Statistics
 
 
 def volume_digest(dataset: Dataset) -> str:
@@ -79,7 +80,9 @@ def hold_statistics(
     if last is None or _differs_enough(new, last, max(min_cases, FEWEST_CHANGES)):
         return result.model_copy(update={"last_statistics": new})
     earlier = unpack_statistics(last.packed)
-    is_known = earlier == statistics and (new.warnings or {}).items() <= (last.warnings or {}).items()
+    # Release 0.13 has sent no sides, so there are no earlier ones to compare these with.
+    is_same = earlier in (statistics, _without_sides(statistics))
+    is_known = is_same and (new.warnings or {}).items() <= (last.warnings or {}).items()
     # The code stands for this one change, so an annotation that stays or comes back releases no later one.
     code = _digest([last.packed, new.packed, new.warnings])
     if is_known or renewal == code:
@@ -90,6 +93,11 @@ def hold_statistics(
     shared = SharedDataset(name=result.name, statistics=earlier if is_allowed else None)
     held = last.model_copy(update={"held": True, "renew_with": code})
     return result.model_copy(update={"shared": shared, "last_statistics": held})
+
+
+def _without_sides(statistics: Statistics) -> Statistics:
+    labels = tuple(label.model_copy(update={"two_sided_axes": None}) for label in statistics.labels)
+    return statistics.model_copy(update={"labels": labels})
 
 
 def _differs_enough(new: LastStatistics, last: LastStatistics, fewest: int) -> bool:

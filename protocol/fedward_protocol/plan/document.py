@@ -157,6 +157,16 @@ class Plan(Frozen):
         """Whether the job scores a folder of masks, and so has no model."""
         return self.model.network is not None and self.model.network.is_given_masks
 
+    def is_reported_as_external(self, site: str) -> bool:
+        """Return whether a site's scores belong to the split "external".
+
+        The sites of given masks form one test, except for those that are kept apart as in the run of `--patients-of`.
+        """
+        if self.model.network is None or not self.scores_masks:
+            return self.is_external(site)
+        external = self.model.network.args.get("external")
+        return isinstance(external, list) and site in external
+
     @property
     def has_component_vote(self) -> bool:
         """Whether the sites vote on `training.largestComponent`.

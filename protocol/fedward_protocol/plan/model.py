@@ -17,7 +17,10 @@ BATCH_NORMS = "*.bn*"
 """The pattern in `model.local` that asks for FedBN (Li et al., 2021)."""
 
 GIVEN_MASKS = "GivenMasks"
-"""Stands for the network in a local evaluation of a folder of masks. Its arguments are `folder` and `digest`."""
+"""Stands for the network in a local evaluation of a folder of masks.
+
+Its arguments are `folder`, `digest` and `external`, which lists the sites that are external to `--patients-of`.
+"""
 _MASKS_PROGRAM = "fedward_node.trainer.programs.given_masks"
 
 INCLUDED_PATH = r"^[-_a-zA-Z0-9][-._a-zA-Z0-9]*(/[-_a-zA-Z0-9][-._a-zA-Z0-9]*)*$"

@@ -86,8 +86,7 @@ def held_out_cases(run: Run) -> dict[CaseKey, ScoredCase]:
     plan = run.required_plan()
     external = [site for site in plan.sites if plan.is_external(site) and not is_pool(data[site])]
     own_split: Split = "test" if plan.data.test_share or external else "validation"
-    if plan.scores_masks:
-        external = []  # nothing shows that the sites are new to whoever made the masks
+    external = list(filter(plan.is_reported_as_external, external))
     found: dict[CaseKey, ScoredCase] = {}
     for site in plan.sites:
         found |= _of_site(run, site, "external" if site in external else own_split)

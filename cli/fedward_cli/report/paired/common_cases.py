@@ -76,11 +76,16 @@ def _evaluation(run: Trained, source: Source, patients: Mapping[int, str]) -> Si
 
 
 def screening_tables(results: Mapping[str, Result], split: Split, subject: str) -> list[Table]:
-    """Return how well each named segmentation separates the ill from the healthy, by region and run."""
+    """Return how well each named segmentation separates the ill from the healthy, by region and run.
+
+    Runs that differ in their regions are compared only on the common ones, because their unions differ too.
+    """
+    regions = {frozenset(result.regions) for result in results.values()}
+    common = frozenset.intersection(*regions) if len(regions) > 1 else None
     tables: dict[tuple[str, ...], dict[str, list[Sequence[str]]]] = defaultdict(lambda: defaultdict(list))
     for name, result in results.items():
         scores = [each for each in result.scores if each.split == split and not each.site and result.is_of_scans(each)]
-        own = screening.table_of(scores)
+        own = screening.table_of([each for each in scores if common is None or each.label in common])
         for row in own.rows:
             tables[tuple(own.header)][row[0]].append([name, *row])
     return [

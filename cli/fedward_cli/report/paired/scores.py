@@ -291,6 +291,8 @@ class PairedScores:
         reference = measured.get(self.reference)
         held_out = {each.name for run in self.runs for each in run.result.sites if each.is_held_out_set}
         is_held_out_set = any(self._common[key].site in held_out for key in keys)
+        # Masks alone do not show which sites have trained.
+        is_held_out_set |= all(run.result.scored_masks for run in self.runs)
         rows = {}
         for variant, runs in self._variants.items():
             if (own := measured[variant]) is None:

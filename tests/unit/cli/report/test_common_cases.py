@@ -14,9 +14,10 @@ import fedward
 from fedward.scores import CaseScores
 from fedward_cli.folders.run import Folder
 from fedward_cli.local.compare.page import write_comparison
-from fedward_cli.records import Network, SiteResult
+from fedward_cli.records import Network, Score, SiteResult
 from fedward_cli.records.result import Segmentation
 from fedward_cli.report.comparison import RunComparison
+from fedward_cli.report.paired.common_cases import screening_tables
 from fedward_cli.report.paired.scores import PairedScores, Trained
 from fedward_node.trainer.evaluations import Evaluations
 from fedward_protocol.plan import Plan
@@ -121,3 +122,14 @@ def test_the_page_of_compared_trainings_has_their_screening_figures(tmp_path):
     write_comparison(tmp_path, PairedScores(compared, "run"), {}, warnings=[])
 
     check_screening(tmp_path / "comparison-files/test-screening.csv", "north", 12)
+
+
+def test_runs_with_other_labels_are_not_compared_on_any_finding():
+    def result(*regions):
+        labels = ("any finding", *regions)
+        scores = tuple(Score(split="test", metric="scan_auc", label=label, value=0.8) for label in labels)
+        return runs.result(segmentation=Segmentation(regions=regions), scores=scores)
+
+    (table,) = screening_tables({"a": result("cyst", "stone"), "b": result("cyst", "tumour")}, "test", "training")
+
+    assert [row[:2] for row in table.rows] == [["a", "cyst"], ["b", "cyst"]]

@@ -29,6 +29,7 @@ class Hospital:
         self.status = {}
         self.annotations = {}
         self.now = NOW
+        self.two_sided_axes = None
 
     async def inspect(self, patients, ill, min_cases=5, cases=None, tested=0, **settings):
         """Return how many ill patients the hub sees after an inspection, or None without statistics."""
@@ -38,6 +39,8 @@ class Hospital:
         item["metadata"]["annotations"] = self.annotations
         targets = [{"name": "diagnosis", "classes": [{"name": "ill", "cases": ill}]}]
         measured = statistics(patients=patients, cases=cases or patients, targets=targets)
+        labels = tuple(each.model_copy(update={"two_sided_axes": self.two_sided_axes}) for each in measured.labels)
+        measured = measured.model_copy(update={"labels": labels})
         found = measured if dataset["share"] == "statistics" else None
         self.now += timedelta(days=1)
         basis = basis_of(spec.datasets[0], view_policy(item).inspect, min_cases)
@@ -120,6 +123,13 @@ async def test_new_test_patients_hide_no_withdrawal_because_the_statistics_omit_
 
 async def test_new_test_patients_and_further_visits_together_hide_no_withdrawal(hospital):
     assert await hospital.inspect(59, ill=17, cases=70, tested=20) == 18
+
+
+async def test_an_upgrade_adds_the_sides_of_unchanged_labels_but_a_later_change_of_them_is_held(hospital):
+    for axes in ((0,), (0, 1)):
+        hospital.two_sided_axes = axes
+        assert await hospital.inspect(60, ill=18) == 18
+        assert hospital.shared["brats"].statistics.labels[0].two_sided_axes == (0,)
 
 
 async def test_joining_the_patients_of_the_same_scans_hides_no_withdrawal(hospital):
