@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
@@ -64,13 +64,19 @@ def of_validation(plan: Plan, reports: Mapping[str, Evaluated], scores: dict[str
     return Headline(Split.VALIDATION.value, name + _coverage(sites, len(plan.training_sites)), scores[metric])
 
 
-def of_tests(plan: Plan, tests: Mapping[str, bytes], total: pb.TestTotal | None) -> Iterator[Headline]:
-    """Yield the pooled test of the training sites, and that of the external sites. `tests` are serialised messages."""
+def of_tests(
+    plan: Plan, tests: Mapping[str, bytes], total: pb.TestTotal | None, too_small: Collection[str] = ()
+) -> Iterator[Headline]:
+    """Yield the pooled test of the training sites, and that of the external sites. `tests` are serialised messages.
+
+    The sites `too_small` have fewer than `minCases` test patients, so no result can be why a total lacks them.
+    """
     training = [site for site in plan.test_sites if not plan.is_external(site)]
     external = [site for site in plan.test_sites if plan.is_external(site)]
     for split, sites, summed in ((Split.TEST.value, training, total), (EXTERNAL, external, None)):
         members = summed.members if summed else ()
-        clear = [pb.Evaluation.FromString(tests[site]) for site in sites if site in tests and site not in members]
+        skipped = {*members, *too_small} if summed else set()
+        clear = [pb.Evaluation.FromString(tests[site]) for site in sites if site in tests and site not in skipped]
         parts = [_Test(Summaries.read(test.summaries), test.metrics) for test in clear]
         if summed:
             parts.append(_read_total(summed))

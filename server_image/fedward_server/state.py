@@ -406,9 +406,10 @@ class JobState:
     @property
     def sites_without_findings(self) -> frozenset[str]:
         """The sites that have announced that their masks show no finding."""
-        return frozenset(
-            name for name, site in self.sites.items() if site.cases and Trait.NO_FINDINGS in site.cases.traits
-        )
+        return self.sites_with(Trait.NO_FINDINGS)
+
+    def sites_with(self, trait: Trait) -> frozenset[str]:
+        return frozenset(name for name, site in self.sites.items() if site.cases and trait in site.cases.traits)
 
     def is_quorum(self, sites: Collection[str]) -> bool:
         """Return whether the updates of these sites are enough for a round."""

@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import TypeVar
 
 from fedward_protocol.datasets.patient_counts import read_counts
+from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.label_check.evidence import Evidence, evidence_of_scores
 from fedward_protocol.label_check.verdicts import judge
 from fedward_protocol.members import Members
@@ -118,7 +119,8 @@ def apply(state: JobState, event: events.AnyEvent) -> JobState:  # noqa: C901 - 
         case events.JobCompleted():
             if state.tested is None:  # without a test, no ModelSelected has scored the last validation
                 state = _score_last(state)
-            pooled_tests = tuple(headlines.of_tests(state.plan, state.tests, state.test_sum.total))
+            too_small = state.sites_with(Trait.TEST_TOO_SMALL)
+            pooled_tests = tuple(headlines.of_tests(state.plan, state.tests, state.test_sum.total, too_small))
             return replace(state, phase=Phase.COMPLETED, pooled_tests=pooled_tests)
         case events.TestReopened():
             return replace(state, phase=Phase.EVALUATING, opened_at=event.at, is_test_reopened=True)

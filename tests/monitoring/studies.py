@@ -134,7 +134,7 @@ class Study(Job):
             site: Contribution(given.summaries, clear.summaries, {}, allowance, self.plan)
             for site, (given, clear) in forms.items()
         }
-        aside = sum(part.aside() for part in parts.values())
+        aside = sum(part.aside(site, sorted(parts)) for site, part in parts.items())
         layout = layout_of_sum(self.plan)
         total = layout.decode(sum(layout.encode(part.summand(site, SITES, aside)) for site, part in parts.items()), {})
         total.members.extend(SITES)

@@ -13,8 +13,8 @@ from fedward_cli.records.result import Classification, SiteResult
 from fedward_cli.records.scan_scores import ScanScores
 from fedward_cli.records.scores import CalibrationCurve, Heterogeneity, MistakenCases, RocCurve, Score, Split
 from fedward_cli.records.site_evaluation import TOTAL, SiteEvaluation
+from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.plan.evaluation import AUC
-from fedward_protocol.scores.estimates.histograms import Histogram
 from fedward_protocol.scores.estimates.rounding import MAIN_DIGITS
 from fedward_protocol.scores.overall import WITHHELD
 from fedward_protocol.scores.presence import DICE_PRESENT, FALSE_ALARMS, name_of
@@ -28,9 +28,7 @@ def part_of_test(site: SiteResult, test: pb.Evaluation, *, is_beside_total: bool
         return SiteEvaluation({}, withholds_all=True, main_scores={site.name: tuple(test.main_scores)})
     may_withhold = site.may_withhold_in_test(test.metrics)
     part = SiteEvaluation(means(test.metrics), Summaries.read(test.summaries), may_withhold=may_withhold)
-    has_cells = any(each != Histogram() for each in part.summaries.histograms.values())
-    has_size = test.patients.patients or site.test_patients
-    if is_beside_total and not (part.scored or has_cells or has_size or WITHHELD in test.metrics):
+    if is_beside_total and Trait.TEST_TOO_SMALL in site.traits and part.is_empty and WITHHELD not in test.metrics:
         # It has no test of minCases patients, whatever their diagnoses. Without a sum, a rare class can be the reason.
         return SiteEvaluation({})
     return replace(part, withholds_all=part.is_empty and (site.may_withhold or WITHHELD in test.metrics))

@@ -148,7 +148,6 @@ class SummedTest:
             case Step.MASK:
                 aside = joined.member.receive(step.posts)
                 summand = test.contribution.summand(self._token.site, members, aside)
-                joined.way = joined.way.model_copy(update={"marks": test.contribution.marks_of_any(aside)})
                 await self._audit.write(
                     "test_sum",
                     self._token,

@@ -207,6 +207,8 @@ class Allowance:
 
         The hub can then average a program's scores over the other sites, because no value has excluded this one.
         """
+        if self.sums_test(plan):
+            return self.min_cases > 1  # only its size keeps a test out of the sum
         if plan.model.is_built_in:
             # The labels decide there, and the statement would show whether they or the size were the reason.
             return False

@@ -6,11 +6,10 @@ be another site's few patients. A missing score must not show whether the site h
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from fedward_node.gateway.limits.disclosure import Allowance
-from fedward_node.gateway.scores.summands import FEW_WITH, FEW_WITHOUT
 from fedward_protocol.classifier import scored_classes
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import AUC
@@ -29,15 +28,18 @@ _FEWEST_PAIRS = 10**MAIN_DIGITS
 
 
 def main_scores(
-    given: Summaries, patients: int, marks: Container[tuple[str, str]], allowance: Allowance, plan: Plan
+    given: Summaries, patients: int, uncovered: Mapping[str, int], allowance: Allowance, plan: Plan
 ) -> list[pb.MainScore]:
-    """Return the main scores of a trainer's test, given its number of patients and the marks of any member."""
+    """Return the main scores of a trainer's test, which has this number of patients.
+
+    `uncovered` has the number of all members' patients that each sum of the total leaves out.
+    """
     min_cases = max(allowance.min_cases, 1)
     if not allowance.has_gains:
         given = replace(given, gains={})
     if plan.data.has_classes:
         return list(_of_classifier(given, patients, min_cases, plan))
-    return list(_of_segmentation(given, patients, marks, min_cases, plan))
+    return list(_of_segmentation(given, patients, uncovered, min_cases, plan))
 
 
 def _of_classifier(given: Summaries, patients: int, min_cases: int, plan: Plan) -> Iterator[pb.MainScore]:
@@ -78,20 +80,23 @@ def _aucs_of_target(
 
 
 def _of_segmentation(
-    given: Summaries, patients: int, marks: Container[tuple[str, str]], min_cases: int, plan: Plan
+    given: Summaries, patients: int, uncovered: Mapping[str, int], min_cases: int, plan: Plan
 ) -> Iterator[pb.MainScore]:
     regions = plan.data.region_names
     # Only the labels decide whom the Dice of the drawn regions covers.
     metric, sums = (DICE_PRESENT, given.presence) if has_scores_by_presence(regions) else ("dice", given.moments)
 
     def may_leave(region: str) -> bool:
-        # Most patients have the region, so the total shows how many do at the one site that lacks the score.
-        if (FEW_WITH, region) in marks:
+        name = name_of(metric, region)
+        if sums.get(name, Moments()).patients < min_cases:
             return False
-        # The score of a small test shows that hardly any of its patients lack the region, and so where the others are.
-        if (FEW_WITHOUT, region) in marks and patients < 3 * min_cases:
-            return False
-        return sums.get(name_of(metric, region), Moments()).patients >= min_cases
+        # The total already shows that at least this many of the site's patients have the region.
+        known = patients - uncovered.get(name, patients)
+        if known >= min_cases or metric != DICE_PRESENT:
+            return True
+        # If that is a few, a missing score would show that there are no more. The score of a small test would show
+        # that hardly any of its patients lack the region, and so where the others are.
+        return known <= 0 and patients >= 3 * min_cases
 
     large = list(filter(may_leave, regions))
     # The mean of all regions, minus some of them, would describe the others.

@@ -9,6 +9,8 @@ aside, which the hub does not get. From these they all draw the same conclusions
 - Subgroups are added only as far as they could leave in the clear. The total minus the subgroups is then the whole test
   of each member that has a small class. So the first three members add no subgroups either, and hide it among theirs.
   If fewer than two of them have enough patients of every class, no member adds any.
+
+The hub sees these conclusions. So they treat a class or region without patients like one with a few.
 """
 
 from __future__ import annotations
@@ -25,8 +27,7 @@ from fedward_protocol.datasets.patient_counts import CountsBySplit, PatientCount
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.rounds import FEWEST_SUMMANDS
-from fedward_protocol.scores.estimates.means import Moments
-from fedward_protocol.scores.presence import DICE_PRESENT, FALSE_ALARMS, name_of
+from fedward_protocol.scores.presence import name_of
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.scores.summed_test import WHOLE_TEST, WORD, Figure, Kind, Summand, layout_of_sum
 from fedward_protocol.secure_sum.masks import Words
@@ -34,10 +35,8 @@ from fedward_protocol.splits import Split
 from fedward_protocol.wire import federation_pb2 as pb
 
 _LABELS = "labels"
-_HAS_SMALL_GROUP = "has a small group in"
+_IS_SMALL = "has a small or empty group in"
 _IS_LARGE = "has no small or empty group in"
-FEW_WITH = "has few patients with"
-FEW_WITHOUT = "has few patients without"
 _HAS_GAINS = ("has", "gains")
 
 
@@ -69,16 +68,13 @@ class Contribution:
 
         scores = [figure for figure in self._whole if figure.kind is not Kind.PATIENTS]
         main = [figure for figure in self.layout.figures if _is_main(figure)]
-        withheld = [figure for figure in main if figure in self._whole and figure not in self._clear]
-        lacking = [figure for figure in main if figure not in self._clear or _lacks_a_side(figure, given)]
+        lacking = {figure.scope for figure in main if figure not in self._clear or _lacks_a_side(figure, given)}
         self.marks = {_HAS_GAINS: allowance.has_gains and any(figure.is_gain for figure in scores)}
         for scope in sorted({figure.scope for figure in self.layout.figures}):
-            self.marks[_LABELS, scope] = scope == WHOLE_TEST or any(figure.scope == scope for figure in scores)
-            self.marks[_HAS_SMALL_GROUP, scope] = any(figure.scope == scope for figure in withheld)
-            self.marks[_IS_LARGE, scope] = all(figure.scope != scope for figure in lacking)
-            for mark, metric in ((FEW_WITH, DICE_PRESENT), (FEW_WITHOUT, FALSE_ALARMS)):
-                covered = given.presence.get(name_of(metric, scope), Moments()).patients
-                self.marks[mark, scope] = is_small_group(covered, allowance.min_cases)
+            labels = scope == WHOLE_TEST or any(figure.scope == scope for figure in scores)
+            self.marks[_LABELS, scope] = labels
+            self.marks[_IS_SMALL, scope] = labels and scope in lacking
+            self.marks[_IS_LARGE, scope] = labels and scope not in lacking
         contents = (self._whole, self._clear, sorted(self._empty_subgroups), self.marks)
         self.digest = hashlib.sha256(repr(contents).encode()).hexdigest()
 
@@ -87,16 +83,15 @@ class Contribution:
         can_hide = site in members[:FEWEST_SUMMANDS]
         return np.array([is_set and (can_hide or mark != _IS_LARGE) for (mark, _), is_set in self.marks.items()], WORD)
 
-    def marks_of_any(self, aside: Words) -> tuple[tuple[str, str], ...]:
-        """Return the marks that any member has set, given their total."""
-        return tuple(mark for mark, sites in zip(self.marks, aside, strict=True) if sites)
-
     def summand(self, site: str, members: Sequence[str], aside: Words) -> Summand:
         """Return what the site adds, given the members in the order of their names, and the total of their marks."""
         sites_with = dict(zip(self.marks, aside.tolist(), strict=True))
         scopes = {figure.scope for figure in self.layout.figures}
         exposed = {scope for scope in scopes if 0 < sites_with[_LABELS, scope] < FEWEST_SUMMANDS}
-        has_exposed_group = any(sites_with[_HAS_SMALL_GROUP, scope] for scope in exposed)
+        hidden = {scope for scope in exposed if self.marks[_IS_SMALL, scope]}
+        if any(sites_with[_IS_SMALL, scope] for scope in exposed):
+            # A score of all regions, minus those of the others, would describe the small group.
+            hidden.add(WHOLE_TEST)
         numbers = {}
         withheld = set()
         for figure in self.layout.figures:
@@ -106,14 +101,14 @@ class Contribution:
             if figure.is_gain and sites_with[_HAS_GAINS] < len(members):
                 # The other sites' gains count their patients, so the total would show this site's.
                 own = None
-            elif figure.scope == WHOLE_TEST and has_exposed_group and not is_size_of_split:
-                # A score of all regions, minus those of the others, would describe that group.
+            elif figure.scope in hidden and not is_size_of_split:
                 own = None
-                is_due = is_due or figure.kind is Kind.SUBGROUPS
+                is_due = True
             elif figure.kind is Kind.SUBGROUPS:
                 are_first_large = sites_with[_IS_LARGE, figure.scope] >= FEWEST_SUMMANDS - 1
                 hiding = members[:FEWEST_SUMMANDS] if are_first_large else members
-                must_hide = site in hiding and sites_with[_HAS_SMALL_GROUP, figure.scope] > 0
+                is_small = self.marks[_IS_SMALL, figure.scope]
+                must_hide = is_small or (site in hiding and sites_with[_IS_SMALL, figure.scope] > 0)
                 own = None if must_hide else self._clear.get(figure)
                 is_due = must_hide or self._has_patients_in(figure)
             elif exposed and figure.scope in (*exposed, WHOLE_TEST) and not is_size_of_split:
@@ -125,9 +120,7 @@ class Contribution:
         return Summand(numbers, frozenset(withheld))
 
     def _has_patients_in(self, subgroup: Figure) -> bool:
-        """Return whether a subgroup's figure would lack this site. That of a small site always counts as lacking it."""
-        if self.marks[_HAS_SMALL_GROUP, subgroup.scope]:
-            return True
+        """Return whether a subgroup's figure would lack this site."""
         return self.marks[_LABELS, subgroup.scope] and (subgroup.column, subgroup.value) not in self._empty_subgroups
 
 

@@ -21,13 +21,11 @@ class Way(Record):
         job: The job's uid.
         members: Those of the sum that the site has helped to open; none if the test has left in the clear.
         digest: That of the site's `Contribution` to the sum.
-        marks: The marks of a `Contribution` that any member has set.
     """
 
     job: str
     members: tuple[str, ...] = ()
     digest: str = ""
-    marks: tuple[tuple[str, str], ...] = ()
 
 
 class Ways:

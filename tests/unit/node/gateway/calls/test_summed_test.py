@@ -126,7 +126,7 @@ async def test_the_total_of_a_segmentation_has_each_hospitals_few_healthy_patien
     assert as_sums(summaries.presence["false_alarms_tumour"]) == (9, 3, 3)
     assert dict(total.patients["test"].by_row) == {0: 9, 1: 15}
     assert all(test.is_summed and not test.summaries.ListFields() for test in tests.values())
-    # South alone would lack a Dice, which would show whose the few patients with a tumour are.
+    # In tests of this size, a Dice would show whose the few patients without a tumour are.
     assert not any(test.main_scores for test in tests.values())
 
 

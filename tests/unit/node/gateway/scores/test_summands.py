@@ -111,8 +111,10 @@ def total_of(sites):
 
 def main_of(*sites):
     """Return what each site sends beside the sum."""
-    marks = sites[0].contribution.marks_of_any(aside_of(sites))
-    return [site.main(marks) for site in sites]
+    total = total_of(sites)
+    tested = total.patients["test"].patients
+    uncovered = {name: tested - sums.patients for name, sums in total.summaries.presence.items()}
+    return [site.main(uncovered) for site in sites]
 
 
 def rare_by_sex(total):
@@ -166,6 +168,14 @@ def test_sites_without_a_class_do_not_hide_its_few_patients(site_with):
     assert not total.summaries.subgroups
 
 
+@pytest.mark.parametrize("nsites", [3, 5])
+def test_missing_subgroups_do_not_show_whether_a_site_has_few_patients_or_none(site_with, nsites):
+    plan = classifier(subgroups=SEX)
+    large = [site_with(plan, diagnosed(LARGE))] * (nsites - 1)
+    few, none = (total_of([*large, site_with(plan, diagnosed((12, 12, rare)))]) for rare in (1, 0))
+    assert (few.withheld, few.summaries.subgroups) == (none.withheld, none.summaries.subgroups)
+
+
 def test_a_site_that_does_not_list_the_column_makes_the_subgroups_partial(site_with):
     plan = classifier(subgroups=SEX)
     sites = [site_with(plan, diagnosed(LARGE)) for _ in range(2)]
@@ -186,6 +196,11 @@ def test_the_vector_has_no_trace_of_a_small_region_that_only_one_site_draws(site
     sites = [site_with(segmentation(), outlined(each)) for each in (2, None, None)]
     summand = sites[0].contribution.summand(0, range(3), aside_of(sites))
     assert {figure.scope for figure in summand.numbers if figure.kind != "patients"} == {"liver"}
+
+
+def test_the_total_does_not_show_whether_the_only_site_that_draws_a_region_has_few_patients_or_none(site_with):
+    few, none = (total_of([site_with(segmentation(), outlined(each)) for each in (own, None, None)]) for own in (2, 0))
+    assert (few.withheld, few.summaries) == (none.withheld, none.summaries)
 
 
 def test_gains_are_added_by_all_sites_or_by_none(site_with):
@@ -233,7 +248,7 @@ def test_main_scores_leave_five_counts_of_a_class_possible(site_with, patients):
 
 @pytest.mark.parametrize("cysts", [1, 4])
 def test_main_scores_do_not_show_whether_a_region_has_few_patients_or_none(site_with, cysts):
-    few, none = (main_of(site_with(segmentation(), outlined(each)))[0] for each in (cysts, 0))
+    few, none = (main_of(*[site_with(segmentation(), outlined(each))] * 3)[0] for each in (cysts, 0))
     assert [(score.label, score.value) for score in few] == [("liver", 0.85)]
     assert few == none
 
@@ -251,8 +266,10 @@ def test_each_rounded_auc_of_a_small_test_is_possible_with_five_positive_patient
     [
         ([(5, 5), (5, 5), (6, 6)], [True, True, True]),
         ([(5, 5), (5, 5), (3, 5)], [False, False, False]),
-        ([(20, 20), (20, 20), (3, 15)], [False, False, False]),
-        ([(5, 5), (20, 20), (5, 7)], [False, True, False]),
+        ([(20, 20), (20, 20), (3, 15)], [True, True, False]),
+        ([(14, 20), (14, 20), (15, 15)], [True, True, False]),
+        ([(5, 5), (20, 20), (5, 7)], [False, True, True]),
+        ([(5, 5), (8, 20), (2, 20)], [False, True, False]),
     ],
     ids=str,
 )
