@@ -29,7 +29,7 @@ class Trait(StrEnum):
     MAY_WITHHOLD_SCORES = "MayWithholdScores"
     """The gateway adds this under `minCases`. The aggregator adds it for a gateway that is too old to do so."""
     TEST_TOO_SMALL = "TestTooSmall"
-    """A program's test has fewer than `minCases` patients, so its scores stay whatever their values are."""
+    """A program's test, or one that would be summed, has fewer than `minCases` patients. It stays for that alone."""
     NO_FINDINGS = "NoFindings"
     """No mask has a label that the job trains, which lowers the site's weight. The gateway decides if this leaves."""
 

@@ -36,7 +36,7 @@ SITES = {"north": (14, 9, 8), "south": (12, 10, 6), "east": (15, 8, 2)}
 MIN_CASES = 5
 
 
-def study(out, sites=SITES, members=tuple(SITES), *, has_total=True, stated=()):
+def study(out, sites=SITES, members=tuple(SITES), *, has_total=True):
     """Return the report of a job whose `members` have summed their tests, and each site's labels and probabilities."""
     plan = plan_of(sites, [{"name": "diagnosis", "classes": CLASSES}], sendsCountsAndSizes=True)
     layout = layout_of_sum(plan)
@@ -47,6 +47,8 @@ def study(out, sites=SITES, members=tuple(SITES), *, has_total=True, stated=()):
         sent = evaluation_of(out / site, plan, labels, probabilities)
         test = released(sent, plan, site, MIN_CASES)
         status = pb.SiteStatus(name=site, traits=[Trait.MAY_WITHHOLD_SCORES])
+        if len(labels) < MIN_CASES:
+            status.traits.append(Trait.TEST_TOO_SMALL)
         if site in members:
             given = Summaries.read(sent.summaries)
             patients = {
@@ -55,9 +57,8 @@ def study(out, sites=SITES, members=tuple(SITES), *, has_total=True, stated=()):
             }
             vectors.append(layout.encode(Summand(layout.numbers_of(given, patients), frozenset())))
             allowance = Allowance.of_token(job_token(site=site, min_cases=MIN_CASES), plan)
-            own = main_scores(given, len(labels), (), allowance, plan)
+            own = main_scores(given, len(labels), {}, allowance, plan)
             test = pb.Evaluation(model_digest=MODEL.digest, test=True, is_summed=True, main_scores=own)
-        if site in (*members, *stated):
             status.patients["test"].patients = len(labels)
         statuses.append(status)
         tests.append(pb.Observation(site_test=pb.SiteTest(site=site, evaluation=test)))
@@ -147,8 +148,8 @@ def test_a_site_that_is_too_small_for_the_sum_leaves_the_headline(tmp_path):
     assert [each.test for each in report.result.problems if "west" in each.detail and each.test] == ["empty"]
 
 
-def test_a_site_that_has_stated_its_tests_size_and_withholds_all_scores_takes_the_headline(tmp_path):
-    report, _ = study(tmp_path, SITES | {"west": (3, 3, 3)}, stated=["west"])
+def test_a_site_that_is_large_enough_and_withholds_all_scores_takes_the_headline(tmp_path):
+    report, _ = study(tmp_path, SITES | {"west": (3, 3, 3)})
 
     assert report.board[0].headline is None
     assert {score.withheld_by for score in report.result.partial_scores} == {("west",)}

@@ -18,10 +18,13 @@ def clear_test(*dice, has_moments=True):
     return pb.Evaluation(metrics={"dice": pb.MeanMetric(sum=sum(dice), count=len(dice))}, summaries=summaries.message())
 
 
-def completed(total=None, **tests):
+def completed(total=None, too_small=(), **tests):
     job = SimulatedJob(sites=("east", "north", "south", "west"), external=("west",))
     job.plan = job.plan.model_copy(update={"data": job.plan.data.model_copy(update={"test_fraction": 0.2})})
     job.restart()
+    for site in too_small:
+        cases = events.Cases(training=0, validation=0, skipped=0, traits=("TestTooSmall",))
+        job.record(events.SiteJoined, site=site, cases=cases, software="")
     job.record(events.ModelSelected, missing=())
     if total:
         job.record(events.TestSumEnded, released=(), total=total.SerializeToString())
@@ -58,6 +61,13 @@ def test_a_late_site_is_added_to_the_total_of_the_others():
     total = pb.TestTotal(members=["east", "north"], summaries=clear_test(0.8, 1.0, 0.3).summaries)
     job = completed(total, east=pb.Evaluation(is_summed=True), south=clear_test(0.3))
     assert shown(job, "test") == {"Dice": pytest.approx(0.6)}
+
+
+@pytest.mark.parametrize(("too_small", "expected"), [(["south"], {"Dice at 2 of 3 sites": 0.7}), ([], WITHHELD)])
+def test_a_total_stays_beside_an_empty_test_only_if_that_is_too_small(too_small, expected):
+    total = pb.TestTotal(members=["east", "north"], summaries=clear_test(0.8, 1.0, 0.3).summaries)
+    job = completed(total, too_small, east=pb.Evaluation(is_summed=True), south=pb.Evaluation())
+    assert shown(job, "test") == pytest.approx(expected, nan_ok=True)
 
 
 def test_the_best_score_names_the_share_of_the_sites_that_released_it():
