@@ -15,6 +15,7 @@ from fedward_cli.records.scores import CalibrationCurve, Heterogeneity, Mistaken
 from fedward_cli.records.site_evaluation import TOTAL, SiteEvaluation
 from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.plan.evaluation import AUC
+from fedward_protocol.scores.estimates.histograms import Histogram
 from fedward_protocol.scores.estimates.rounding import MAIN_DIGITS
 from fedward_protocol.scores.overall import WITHHELD
 from fedward_protocol.scores.presence import DICE_PRESENT, FALSE_ALARMS, name_of
@@ -28,7 +29,9 @@ def part_of_test(site: SiteResult, test: pb.Evaluation, *, is_beside_total: bool
         return SiteEvaluation({}, withholds_all=True, main_scores={site.name: tuple(test.main_scores)})
     may_withhold = site.may_withhold_in_test(test.metrics)
     part = SiteEvaluation(means(test.metrics), Summaries.read(test.summaries), may_withhold=may_withhold)
-    if is_beside_total and Trait.TEST_TOO_SMALL in site.traits and part.is_empty and WITHHELD not in test.metrics:
+    has_cells = any(each != Histogram() for each in part.summaries.histograms.values())
+    is_too_small = Trait.TEST_TOO_SMALL in site.traits and not (part.scored or has_cells or WITHHELD in test.metrics)
+    if is_beside_total and is_too_small:
         # It has no test of minCases patients, whatever their diagnoses. Without a sum, a rare class can be the reason.
         return SiteEvaluation({})
     return replace(part, withholds_all=part.is_empty and (site.may_withhold or WITHHELD in test.metrics))

@@ -487,7 +487,7 @@ async def test_nothing_leaves_for_a_step_that_the_audit_log_cannot_record(federa
 
 
 async def test_the_journal_holds_no_cell_of_a_named_hospital(tmp_path):
-    scores = {name: tumour_test(seed, ill=8, marked=0, unmarked=5) for seed, name in enumerate(SITES[:3])}
+    scores = {name: tumour_test(seed, ill=10, marked=0, unmarked=5) for seed, name in enumerate(SITES[:3])}
     async with running_federation(tmp_path, SEGMENTATION, **scores) as federation:
         total, tests = await federation.run()
         history = await federation.journal()
