@@ -5,9 +5,8 @@ from __future__ import annotations
 import numpy as np
 
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.scores.summed_test import WORD, layout_of_sum
+from fedward_protocol.scores.summed_test import WORD, layout_of_sum, terms_of_release
 from fedward_protocol.secure_sum.total import Total, shares_for
-from fedward_protocol.splits import Split
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
 from fedward_server.state import JobState, Step
@@ -33,10 +32,8 @@ def step_for(state: JobState, site: str) -> pb.SumStep:
         step.posts.update(summing.posts_of(Step.KEYS))
     elif step.step == Step.MASK:
         step.posts.update(shares_for(site, summing.posts_of(Step.SHARES)))
-    elif step.step == Step.RELEASE and (total := summing.total) and Split.TEST in total.patients:
-        tested = total.patients[Split.TEST].patients
-        for name, sums in total.summaries.presence.items():
-            step.test.uncovered[name] = max(0, tested - sums.patients)
+    elif step.step == Step.RELEASE and (total := summing.total):
+        step.test.CopyFrom(terms_of_release(total))
     return step
 
 

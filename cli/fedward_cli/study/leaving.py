@@ -211,10 +211,13 @@ def _summed_test(account: Account, groups: str) -> Iterator[Leaving]:
     what = f"Beside that sum: your own {main}, to two decimals with a confidence interval{size}"
     yield Leaving(what, "for one model", groups, ("is_summed", "main_scores", "patients"), 1)
     what = (
-        "Before that sum: whether your test is large enough, what you label, whether you have groups below your "
-        "minimum size, whether you have gains, and the hospitals of an earlier sum"
+        "Before that sum: whether your test is large enough, what you label, whether you have groups that are empty "
+        "or below your minimum size, whether you have gains, and the hospitals of an earlier sum"
     )
-    protection = "the hub learns the first and the last; of the rest, only the other hospitals read totals"
+    protection = (
+        "the hub learns the first and the last; of the rest, the other hospitals read totals, and the hub sees which "
+        "figures are missing because of them"
+    )
     yield Leaving(what, "before each attempt", protection, ("marks", "summed_before_with"))
 
 

@@ -25,7 +25,7 @@ from fedward_protocol.scores.estimates.histograms import Cell, Group, Histogram,
 from fedward_protocol.scores.estimates.means import Moments
 from fedward_protocol.scores.estimates.subgroups import Decisions, SubgroupSums
 from fedward_protocol.scores.marked_sizes import ANY_SIZE, MarkedSizes
-from fedward_protocol.scores.presence import GAIN, presence_names
+from fedward_protocol.scores.presence import DICE_PRESENT, FALSE_ALARMS, GAIN, presence_names
 from fedward_protocol.scores.region_metrics import AUXILIARY, metric_names, without_channel
 from fedward_protocol.scores.sized_regions import of_patients, sized_regions
 from fedward_protocol.scores.summaries import Summaries
@@ -200,6 +200,24 @@ def summaries_of(total: pb.TestTotal) -> Summaries:
     histograms = {name: ranged(each) for name, each in summaries.histograms.items()}
     sizes = {name: replace(each, histogram=ranged(each.histogram)) for name, each in summaries.marked_sizes.items()}
     return replace(summaries, histograms=histograms, marked_sizes=sizes)
+
+
+def terms_of_release(total: pb.TestTotal) -> pb.TestTerms:
+    """Return what the members need to know of a total, so that their own scores do not locate its few patients."""
+    terms = pb.TestTerms(members=total.members)
+    summaries = Summaries.read(total.summaries)
+    for name, histogram in summaries.histograms.items():
+        terms.positive[name] = histogram.positive.patients
+        terms.negative[name] = histogram.negative.patients
+    for name, sums in summaries.presence.items():
+        if name.startswith(DICE_PRESENT):
+            lacking = summaries.presence.get(name.replace(DICE_PRESENT, FALSE_ALARMS, 1), Moments()).patients
+            if Split.TEST in total.patients:
+                # A patient can have scans with and without a region.
+                lacking = min(lacking, max(0, total.patients[Split.TEST].patients - sums.patients))
+            terms.positive[name] = sums.patients
+            terms.negative[name] = lacking
+    return terms
 
 
 def _of_classifier(plan: Plan) -> Iterator[Figure]:

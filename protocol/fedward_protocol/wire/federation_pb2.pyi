@@ -2686,7 +2686,27 @@ class TestTerms(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     @_typing.final
-    class UncoveredEntry(_message.Message):
+    class PositiveEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class NegativeEntry(_message.Message):
         DESCRIPTOR: _descriptor.Descriptor
 
         KEY_FIELD_NUMBER: _builtins.int
@@ -2706,24 +2726,28 @@ class TestTerms(_message.Message):
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
     MEMBERS_FIELD_NUMBER: _builtins.int
-    UNCOVERED_FIELD_NUMBER: _builtins.int
+    POSITIVE_FIELD_NUMBER: _builtins.int
+    NEGATIVE_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def members(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """from KEYS to REVEAL"""
+        """from KEYS on"""
 
     @_builtins.property
-    def uncovered(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
-        """In RELEASE, by the name of a sum in the total's `presence`: the test patients of all members whom it does not cover."""
+    def positive(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """In RELEASE, the total's patients with and without each class, or each region under the name of its `dice_present`."""
 
+    @_builtins.property
+    def negative(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]: ...
     def __init__(
         self,
         *,
         members: _abc.Iterable[_builtins.str] | None = ...,
-        uncovered: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        positive: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        negative: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["members", b"members", "uncovered", b"uncovered"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["members", b"members", "negative", b"negative", "positive", b"positive"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -32,14 +32,14 @@ class FinalTest:
 
     Attributes:
         thresholds: Those of the hub's request.
-        uncovered: As in the `TestTerms` of the hub's step RELEASE.
+        terms: Those of the hub's step RELEASE.
         given_patients: The numbers of patients, as the trainer has counted them.
         clear_patients: The test's numbers that may leave with a clear test, if the hello has not had them.
     """
 
     def __init__(self, token: JobToken, plan: Plan, cohorts: Cohorts, summed: SummedTest) -> None:
         self.thresholds: Mapping[str, float] = {}
-        self.uncovered: Mapping[str, int] = {}
+        self.terms = pb.TestTerms()
         self.given_patients: CountsBySplit = {}
         self.clear_patients: PatientCounts | None = None
         self.summed = summed
@@ -84,7 +84,7 @@ class FinalTest:
         facts: dict[str, JsonValue] = {}
         way = self.summed.ways.earlier(clear.model_digest)
         if way is not None and way.members:
-            test = self._beside_sum(received, clear)
+            test = self._beside_sum(received, clear, way)
             scores = [MessageToDict(score, preserving_proto_field_name=True) for score in test.main_scores]
             facts |= {"is_summed": True, "main_scores": [*scores]}
             patients = self._count_patients(received) if self._allowance.counted else 0
@@ -108,7 +108,7 @@ class FinalTest:
         patients = min(filter(None, known), default=scored)
         return patients if patients >= self._token.min_cases else 0
 
-    def _beside_sum(self, received: pb.Evaluation, clear: pb.Evaluation) -> pb.Evaluation:
+    def _beside_sum(self, received: pb.Evaluation, clear: pb.Evaluation, way: Way) -> pb.Evaluation:
         test = pb.Evaluation(
             round=clear.round,
             model_digest=clear.model_digest,
@@ -121,7 +121,8 @@ class FinalTest:
         patients = self._count_patients(received)
         if WITHHELD in clear.metrics:
             test.metrics[WITHHELD].SetInParent()
-        elif patients and self._plan.model.is_built_in and self._allowance.has_whole_test(self._plan):
+        elif patients and way.job == self._token.job.uid and self._allowance.has_whole_test(self._plan):
+            # Another job lacks the total, which decides what may leave beside it.
             given = Summaries.read(received.summaries)
-            test.main_scores.extend(main_scores(given, patients, self.uncovered, self._allowance, self._plan))
+            test.main_scores.extend(main_scores(given, patients, self.terms, self._allowance, self._plan))
         return test

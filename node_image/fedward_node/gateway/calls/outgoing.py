@@ -260,7 +260,7 @@ class Outgoing:
         if self._test.summed.is_held or step.step in (pb.SumStep.READY, pb.SumStep.KEYS, pb.SumStep.RELEASE):
             held = await self._test.held()
             if step.step == pb.SumStep.RELEASE:
-                self._test.uncovered = dict(step.test.uncovered)
+                self._test.terms = step.test
                 test, facts = self._test.release(held.received, held.clear)
                 return await self._audited(test, **facts)
         return pb.SiteMessage(sum=await self._test.summed.answer(step))

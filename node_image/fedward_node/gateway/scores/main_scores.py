@@ -28,26 +28,32 @@ _FEWEST_PAIRS = 10**MAIN_DIGITS
 
 
 def main_scores(
-    given: Summaries, patients: int, uncovered: Mapping[str, int], allowance: Allowance, plan: Plan
+    given: Summaries, patients: int, total: pb.TestTerms, allowance: Allowance, plan: Plan
 ) -> list[pb.MainScore]:
     """Return the main scores of a trainer's test, which has this number of patients.
 
-    `uncovered` has the number of all members' patients that each sum of the total leaves out.
+    `total` has the numbers of patients in the total; none if the sum was lost.
     """
     min_cases = max(allowance.min_cases, 1)
     if not allowance.has_gains:
         given = replace(given, gains={})
     if plan.data.has_classes:
-        return list(_of_classifier(given, patients, min_cases, plan))
-    return list(_of_segmentation(given, patients, uncovered, min_cases, plan))
+        return list(_of_classifier(given, patients, total, min_cases, plan))
+    return list(_of_segmentation(given, patients, total, min_cases, plan))
 
 
-def _of_classifier(given: Summaries, patients: int, min_cases: int, plan: Plan) -> Iterator[pb.MainScore]:
+def _of_classifier(
+    given: Summaries, patients: int, total: pb.TestTerms, min_cases: int, plan: Plan
+) -> Iterator[pb.MainScore]:
     classes = scored_classes(plan.data.targets or ())
     known = {each.key: given.histograms[each.key] for each in classes if each.key in given.histograms}
     aucs: dict[str, Estimate] = {}
     for histograms in by_target(known, plan.data.targets):
         aucs |= _aucs_of_target(histograms, patients, min_cases)
+    for counts in (total.positive, total.negative):
+        aucs = {
+            name: auc for name, auc in aucs.items() if not _may_be_few_everywhere(counts.get(name), total, min_cases)
+        }
     for name, auc in aucs.items():
         yield _rounded(AUC, name, auc)
     if len(aucs) == len(classes) and AUC in given.gains:
@@ -80,7 +86,7 @@ def _aucs_of_target(
 
 
 def _of_segmentation(
-    given: Summaries, patients: int, uncovered: Mapping[str, int], min_cases: int, plan: Plan
+    given: Summaries, patients: int, total: pb.TestTerms, min_cases: int, plan: Plan
 ) -> Iterator[pb.MainScore]:
     regions = plan.data.region_names
     # Only the labels decide whom the Dice of the drawn regions covers.
@@ -91,12 +97,13 @@ def _of_segmentation(
         if sums.get(name, Moments()).patients < min_cases:
             return False
         # The total already shows that at least this many of the site's patients have the region.
-        known = patients - uncovered.get(name, patients)
+        known = patients - total.negative.get(name, patients)
         if known >= min_cases or metric != DICE_PRESENT:
             return True
         # If that is a few, a missing score would show that there are no more. The score of a small test would show
         # that hardly any of its patients lack the region, and so where the others are.
-        return known <= 0 and patients >= 3 * min_cases
+        is_rare = _may_be_few_everywhere(total.positive.get(name), total, min_cases)
+        return known <= 0 and patients >= 3 * min_cases and not is_rare
 
     large = list(filter(may_leave, regions))
     # The mean of all regions, minus some of them, would describe the others.
@@ -105,6 +112,11 @@ def _of_segmentation(
         yield _rounded(metric, region, _mean(sums[name_of(metric, region)], (0.0, 1.0)))
         if gain := given.gains.get(name_of("dice", region)):
             yield _rounded("dice", region, _mean(gain, UNLIMITED), is_gain=True)
+
+
+def _may_be_few_everywhere(patients: int | None, total: pb.TestTerms, min_cases: int) -> bool:
+    """Return whether all members could lack a score. Of 12 patients, three such sites would have exactly four each."""
+    return patients is not None and patients <= (min_cases - 1) * len(total.members)
 
 
 def _mean(moments: Moments, limits: tuple[float, float]) -> Estimate:

@@ -69,9 +69,13 @@ class Contribution:
         scores = [figure for figure in self._whole if figure.kind is not Kind.PATIENTS]
         main = [figure for figure in self.layout.figures if _is_main(figure)]
         lacking = {figure.scope for figure in main if figure not in self._clear or _lacks_a_side(figure, given)}
+        labelled = {WHOLE_TEST, *(figure.scope for figure in scores)}
+        if lacking & labelled:
+            # A small group also keeps other scores from leaving in the clear, which an empty one does not.
+            lacking |= {WHOLE_TEST} if plan.data.has_classes else labelled
         self.marks = {_HAS_GAINS: allowance.has_gains and any(figure.is_gain for figure in scores)}
         for scope in sorted({figure.scope for figure in self.layout.figures}):
-            labels = scope == WHOLE_TEST or any(figure.scope == scope for figure in scores)
+            labels = scope in labelled
             self.marks[_LABELS, scope] = labels
             self.marks[_IS_SMALL, scope] = labels and scope in lacking
             self.marks[_IS_LARGE, scope] = labels and scope not in lacking
@@ -89,7 +93,7 @@ class Contribution:
         scopes = {figure.scope for figure in self.layout.figures}
         exposed = {scope for scope in scopes if 0 < sites_with[_LABELS, scope] < FEWEST_SUMMANDS}
         hidden = {scope for scope in exposed if self.marks[_IS_SMALL, scope]}
-        if any(sites_with[_IS_SMALL, scope] for scope in exposed):
+        if exposed and sites_with[_IS_SMALL, WHOLE_TEST]:
             # A score of all regions, minus those of the others, would describe the small group.
             hidden.add(WHOLE_TEST)
         numbers = {}

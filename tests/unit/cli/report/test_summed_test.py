@@ -57,7 +57,7 @@ def study(out, sites=SITES, members=tuple(SITES), *, has_total=True):
             }
             vectors.append(layout.encode(Summand(layout.numbers_of(given, patients), frozenset())))
             allowance = Allowance.of_token(job_token(site=site, min_cases=MIN_CASES), plan)
-            own = main_scores(given, len(labels), {}, allowance, plan)
+            own = main_scores(given, len(labels), pb.TestTerms(), allowance, plan)
             test = pb.Evaluation(model_digest=MODEL.digest, test=True, is_summed=True, main_scores=own)
             status.patients["test"].patients = len(labels)
         statuses.append(status)

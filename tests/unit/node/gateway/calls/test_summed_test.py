@@ -321,14 +321,17 @@ async def test_a_restored_hub_gets_no_second_total_without_a_patient_who_has_opt
 
 
 @pytest.mark.parametrize("sums_tests", [True, False])
-async def test_a_later_job_gets_only_main_scores_of_the_same_model_on_some_of_the_same_patients(federation, sums_tests):
+async def test_a_later_job_gets_no_scores_of_the_same_model_on_some_of_the_same_patients(federation, sums_tests):
     await federation.run()
     federation.plan = federation.plan.model_copy(update={"sums_tests": sums_tests})
     await federation.start_later_job()
     for hospital in federation:
         hospital.scores = skin_test(7, first=19)
 
-    assert_no_total(await federation.run(), summed=SITES)
+    total, tests = await federation.run()
+    assert total is None
+    assert tests.keys() == set(SITES)
+    assert not any(test.main_scores or test.metrics or test.summaries.ListFields() for test in tests.values())
 
 
 async def test_a_repeated_job_gets_the_same_total(federation):

@@ -23,7 +23,7 @@ from fedward_protocol.datasets.patient_counts import PatientCounts
 from fedward_protocol.job_token import EvaluationLimits
 from fedward_protocol.plan import Data, Evaluation, Model, Network, Target
 from fedward_protocol.scores.summaries import Summaries
-from fedward_protocol.scores.summed_test import summaries_of
+from fedward_protocol.scores.summed_test import summaries_of, terms_of_release
 from fedward_protocol.splits import Split
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -64,13 +64,17 @@ def diagnosed(counts, skill=2.0):
     return grouped(scores, sex=[SEX["sex"][case % 2] for case in cases])
 
 
-def outlined(cysts, patients=12):
+def outlined(cysts, patients=12, *, draws_liver=True):
     """Return the scores of a site whose first patients have a cyst. With None, the site draws no cysts."""
     liver = [0.8 + case / 101 for case in range(patients)]
     cyst = [0.3 + case / 53 if case < (cysts or 0) else np.nan for case in range(patients)]
     values = {"dice": np.nanmean([liver, cyst], axis=0), "dice_liver": liver, "dice_cyst": cyst}
+    if not draws_liver:
+        values = {"dice": cyst, "dice_cyst": cyst}
     single = fedward.per_case(values, cases=range(patients), patients=range(patients)).single
     drawn = {"liver": [True] * patients, "cyst": [None if cysts is None else case < cysts for case in range(patients)]}
+    if not draws_liver:
+        drawn["liver"] = [None] * patients
     return fedward.Scores(replace(single, drawn=drawn))
 
 
@@ -112,9 +116,8 @@ def total_of(sites):
 def main_of(*sites):
     """Return what each site sends beside the sum."""
     total = total_of(sites)
-    tested = total.patients["test"].patients
-    uncovered = {name: tested - sums.patients for name, sums in total.summaries.presence.items()}
-    return [site.main(uncovered) for site in sites]
+    total.members.extend(map(str, range(len(sites))))
+    return [site.main(terms_of_release(total)) for site in sites]
 
 
 def rare_by_sex(total):
@@ -203,6 +206,18 @@ def test_the_total_does_not_show_whether_the_only_site_that_draws_a_region_has_f
     assert (few.withheld, few.summaries) == (none.withheld, none.summaries)
 
 
+def test_the_region_that_only_one_site_draws_does_not_show_whether_it_has_few_patients_of_another(site_with):
+    others = [site_with(segmentation(), outlined(10, 30, draws_liver=False))] * 2
+    few, none = (total_of([site_with(segmentation(), outlined(own, 30)), *others]) for own in (2, 0))
+    assert few.withheld == none.withheld
+
+
+@pytest.mark.parametrize(("rare", "is_sent"), [((8, 2, 2), False), ((9, 2, 2), True)], ids=str)
+def test_no_auc_leaves_of_a_class_of_which_each_site_could_have_too_few(site_with, rare, is_sent):
+    first, *_ = main_of(*(site_with(classifier(), diagnosed((12, 12, each))) for each in rare))
+    assert any(score.label == "rare" for score in first) == is_sent
+
+
 def test_gains_are_added_by_all_sites_or_by_none(site_with):
     plan = segmentation(train_alone=True)
     gains = pb.Summaries(
@@ -268,6 +283,8 @@ def test_each_rounded_auc_of_a_small_test_is_possible_with_five_positive_patient
         ([(5, 5), (5, 5), (3, 5)], [False, False, False]),
         ([(20, 20), (20, 20), (3, 15)], [True, True, False]),
         ([(14, 20), (14, 20), (15, 15)], [True, True, False]),
+        ([(19, 20), (20, 20), (5, 15), (None, 20)], [True, True, False, False]),
+        ([(8, 15), (2, 15), (2, 15)], [False, False, False]),
         ([(5, 5), (20, 20), (5, 7)], [False, True, True]),
         ([(5, 5), (8, 20), (2, 20)], [False, True, False]),
     ],
