@@ -30,7 +30,8 @@ def test_new_rows_and_columns_come_last(tmp_path):
 
     fedward("run", job, "--out", today)
 
-    tables = [path.relative_to(released) for path in released.rglob("*.csv")]
+    # The files of the report follow its pages.
+    tables = [path.relative_to(released) for path in released.rglob("*.csv") if path.parent.name != "report-files"]
     assert {"scores.csv", "subgroups.csv", "cases.csv"} <= {table.name for table in tables}
     for table in tables:
         columns = list(read_table(released / table)[0])
