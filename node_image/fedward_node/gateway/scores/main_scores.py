@@ -96,6 +96,8 @@ def _of_segmentation(
         name = name_of(metric, region)
         if sums.get(name, Moments()).patients < min_cases:
             return False
+        if metric == DICE_PRESENT and not total.members:
+            return False  # the sum was lost, and a repeated job can still open it
         # The total already shows that at least this many of the site's patients have the region.
         known = patients - total.negative.get(name, patients)
         if known >= min_cases or metric != DICE_PRESENT:

@@ -8,7 +8,7 @@ aside, which the hub does not get. From these they all draw the same conclusions
 - The gains over training alone are added by all members or by none.
 - Subgroups are added only as far as they could leave in the clear. The total minus the subgroups is then the whole test
   of each member that has a small class. So the first three members add no subgroups either, and hide it among theirs.
-  If fewer than two of them have enough patients of every class, no member adds any.
+  If fewer than two of them have enough patients of every class, or in a segmentation, no member adds any.
 
 The hub sees these conclusions. So they treat a class or region without patients like one with a few.
 """
@@ -27,7 +27,8 @@ from fedward_protocol.datasets.patient_counts import CountsBySplit, PatientCount
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.rounds import FEWEST_SUMMANDS
-from fedward_protocol.scores.presence import name_of
+from fedward_protocol.scores.estimates.means import Moments
+from fedward_protocol.scores.presence import BY_PRESENCE, DICE_PRESENT, name_of
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.scores.summed_test import WHOLE_TEST, WORD, Figure, Kind, Summand, layout_of_sum
 from fedward_protocol.secure_sum.masks import Words
@@ -70,15 +71,18 @@ class Contribution:
         main = [figure for figure in self.layout.figures if _is_main(figure)]
         lacking = {figure.scope for figure in main if figure not in self._clear or _lacks_a_side(figure, given)}
         labelled = {WHOLE_TEST, *(figure.scope for figure in scores)}
-        if lacking & labelled:
-            # A small group also keeps other scores from leaving in the clear, which an empty one does not.
-            lacking |= {WHOLE_TEST} if plan.data.has_classes else labelled
+        # A small group also keeps other scores from leaving in the clear, which an empty one does not.
+        if plan.data.has_classes and lacking & labelled:
+            lacking.add(WHOLE_TEST)
+        elif any(_is_rare(scope, given, allowance.min_cases) for scope in labelled - {WHOLE_TEST}):
+            lacking |= labelled
         self.marks = {_HAS_GAINS: allowance.has_gains and any(figure.is_gain for figure in scores)}
         for scope in sorted({figure.scope for figure in self.layout.figures}):
             labels = scope in labelled
             self.marks[_LABELS, scope] = labels
             self.marks[_IS_SMALL, scope] = labels and scope in lacking
-            self.marks[_IS_LARGE, scope] = labels and scope not in lacking
+            # A segmentation's subgroups would show by their sizes which site has the few healthy patients.
+            self.marks[_IS_LARGE, scope] = labels and scope not in lacking and plan.data.has_classes
         contents = (self._whole, self._clear, sorted(self._empty_subgroups), self.marks)
         self.digest = hashlib.sha256(repr(contents).encode()).hexdigest()
 
@@ -132,6 +136,12 @@ def _is_main(figure: Figure) -> bool:
     """Return whether a figure is a class's histogram or a Dice. A site withholds those only for a small group."""
     is_dice = figure.kind is Kind.MOMENTS and figure.name == name_of("dice", figure.scope)
     return is_dice or figure.kind is Kind.HISTOGRAMS
+
+
+def _is_rare(region: str, given: Summaries, min_cases: int) -> bool:
+    """Return whether a site draws a region, but has few or no patients with it."""
+    is_drawn = any(name_of(metric, region) in given.presence for metric in BY_PRESENCE)
+    return is_drawn and given.presence.get(name_of(DICE_PRESENT, region), Moments()).patients < max(min_cases, 1)
 
 
 def _lacks_a_side(figure: Figure, given: Summaries) -> bool:

@@ -218,6 +218,25 @@ def test_no_auc_leaves_of_a_class_of_which_each_site_could_have_too_few(site_wit
     assert any(score.label == "rare" for score in first) == is_sent
 
 
+def test_the_region_that_only_one_site_draws_does_not_show_who_lacks_another(site_with):
+    def withheld(own, other):
+        others = [site_with(segmentation(), outlined(each, 30, draws_liver=False)) for each in (other, 30)]
+        return {each.name for each in total_of([site_with(segmentation(), outlined(own, 30)), *others]).withheld}
+
+    assert ("dice_liver" in withheld(29, 30)) == ("dice_liver" in withheld(30, 29))
+
+
+def test_a_segmentations_subgroups_do_not_show_which_site_has_a_rare_region(site_with):
+    plan = segmentation(subgroups=SEX)
+    sites = [site_with(plan, grouped(outlined(each, 20), sex=SEX["sex"] * 10)) for each in (20, 20, 20, 20, 2)]
+    assert total_of([sites[0]] * 5).summaries.subgroups
+    assert not total_of(sites).summaries.subgroups
+
+
+def test_no_dice_leaves_after_a_lost_sum(site_with):
+    assert not site_with(segmentation(), outlined(10, 30)).main(pb.TestTerms())
+
+
 def test_gains_are_added_by_all_sites_or_by_none(site_with):
     plan = segmentation(train_alone=True)
     gains = pb.Summaries(
