@@ -248,7 +248,7 @@ def _as_shown(evaluations: Evaluations, plan: Plan) -> Evaluations:
 
 
 def _without_partial(metrics: dict[str, float], coverage: Coverage, *, is_pooled: bool) -> dict[str, float]:
-    """Remove the validation metrics that some site has withheld. `is_pooled` says that the AUC is from histograms."""
+    """Remove the validation metrics that some site has withheld. With `is_pooled`, the AUC is from histograms."""
     whole = {name: value for name, value in metrics.items() if not coverage.withholding_mean(name)}
     if is_pooled and AUC in metrics:
         whole.pop(AUC, None)

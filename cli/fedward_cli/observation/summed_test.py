@@ -35,7 +35,7 @@ def part_of_total(total: pb.TestTotal, tests: Mapping[str, pb.Evaluation]) -> Si
 def record_of_sum(
     plan: Plan, total: pb.TestTotal | None, parts: Mapping[str, SiteEvaluation], decisions: Sequence[Score]
 ) -> SummedTest | None:
-    """Return what `result.json` says of the sum, given the parts of all tests; None if no site has summed its test."""
+    """Return the sum's record in `result.json`, given all tests' parts; None if no site has summed its test."""
     sites = site_names(parts, [name for name, part in parts.items() if part.members or part.main_scores])
     if total is None:
         return SummedTest(sites=sites) if sites else None

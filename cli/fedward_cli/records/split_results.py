@@ -109,7 +109,7 @@ def _unmixed_gains(own: Iterable[Score], total: SiteEvaluation) -> Iterator[Scor
 
 
 def _rounded_scores(split: Split, site: str, sent: Iterable[pb.MainScore], *, has_classes: bool) -> Iterator[Score]:
-    """Yield a site's main scores, which have no sample sizes. `has_classes` says that several classes are scored."""
+    """Yield a site's main scores, which have no sample sizes. With `has_classes`, several classes are scored."""
     aucs = []
     for each in sent:
         is_auc = each.metric == AUC and not each.is_gain

@@ -25,8 +25,8 @@ _TELLING_HOSPITAL = 0.6
 
 def differences(split: SplitScores, result: Result) -> Iterator[str]:
     """Yield sentences on the range of the main score across sites, and on how much of that variation is chance."""
-    if split.why_no_own_scores:
-        yield split.why_no_own_scores
+    if split.missing_own_scores:
+        yield split.missing_own_scores
     metric, label = split.main
     if not label and not split.shared_classes and (lacking := split.labels_lacking()):
         # Means over different labels differ even where the model is equally good.

@@ -210,16 +210,21 @@ class SplitScores:
 
     @property
     def why_no_headline(self) -> str:
-        """A sentence that says that the main score exists only for some sites; empty otherwise."""
+        """The caveat of a main score that exists only for some sites; empty otherwise."""
         return partial.no_headline(self.term, self.name(*self.main)) if self._is_withheld else ""
 
     @property
-    def why_no_own_scores(self) -> str:
-        """A sentence on the members of a secure sum that have no score of their own; empty if there are none."""
+    def missing_own_scores(self) -> str:
+        """Sentences on the members of a secure sum that lack own scores, or those of some classes; empty if none do."""
         members = self._result.summed_test.members if self._result.summed_test else ()
         scored = {site for site, _, _ in self._all}
         silent = [site for site in self.summed if site in members and site not in scored]
-        return partial.no_own_scores(silent) if silent else ""
+        sentences = [partial.no_own_scores(silent)] if silent else []
+        classes = [label for site, metric, label in self._all if label and (site, metric) == ("", AUC)]
+        counts = {site: sum((site, AUC, label) in self._all for label in classes) for site in self.summed}
+        if fewer := [f"{count} at {site}" for site, count in counts.items() if 0 < count < len(classes)]:
+            sentences.append(f"A site's own AUC averages only some of the {len(classes)} classes: {', '.join(fewer)}.")
+        return " ".join(sentences)
 
     def size(self, site: str, scores: Iterable[Score | None]) -> str:
         """Return whom a site's scores cover. Rounded scores have no counts, so the whole test stands in."""

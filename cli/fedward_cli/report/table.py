@@ -21,7 +21,7 @@ class Figure(str):
 
     Args:
         text: The cell as people read it.
-        note: What the text says besides its numbers, such as "approximate".
+        note: The words beside the numbers, such as "approximate".
         numbers: Each number by its name, with the digits of the text. The main one is `value`.
     """
 

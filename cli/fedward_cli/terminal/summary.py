@@ -165,8 +165,8 @@ def _sites(split: SplitScores, result: Result) -> Iterator[str | Table]:
         table = Table(table.header, [[f"{worst.site} (worst)", *cells], *others])
     yield ""
     yield from _first_rows(table, _MAX_SITES)
-    if split.why_no_own_scores:
-        yield split.why_no_own_scores
+    if split.missing_own_scores:
+        yield split.missing_own_scores
 
 
 def _by_site(split: SplitScores, result: Result) -> Table:

@@ -50,7 +50,7 @@ def why_unsummed(
         Unsummed.NO_TRAINING: spec.rounds.count == 0 or not nsites,
         Unsummed.NO_MIN_CASES: trainers.release_small_groups,
         Unsummed.FEW_SITES: has_few_sites,
-        # With enough sites, a job is masked unless it says otherwise.
+        # With enough sites, a job is masked unless it turns that off.
         Unsummed.UNMASKED: spec.aggregation.turns_masking_off if has_few_sites else not is_masked,
         Unsummed.FOLDS: spec.data.fold is not None,
         # An own image may be of the last release, which cannot read such a plan.

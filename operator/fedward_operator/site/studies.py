@@ -134,7 +134,7 @@ def uncovered_fields(job: SiteJobView, approved: SiteJobView, required_filters: 
     """
     outside = fields_outside(job, approved, required_filters, may_protect_more=outlasts_its_job(approved))
     if approved.kept_from or conditions.holds(approved.status.get("conditions") or (), "Completed"):
-        # The hub sets these by itself. They move nobody once a job of the study has fixed the split.
+        # The hub sets these by itself. They move no patient once a job of the study has fixed the split.
         return [name for name in outside if name not in ("data.fitSplit", "data.smallTest")]
     return outside
 

@@ -154,7 +154,7 @@ def summarise_sizes(
 
 
 class _Answer(NamedTuple):
-    """Whether a scan or a patient has a region, and what the model says."""
+    """Whether a scan or a patient has a region, and what the model predicts."""
 
     patient: int
     is_drawn: bool

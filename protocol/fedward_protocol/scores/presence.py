@@ -155,7 +155,7 @@ def summarise_by_presence(
 ) -> dict[str, Moments]:
     """Return the sums of `presence_names`, for all regions together and for each one.
 
-    `predicted` says by region whether each case's prediction has it.
+    `predicted` holds, by region, whether each case's prediction has it.
     """
     columns = columns_by_presence(values, drawn, (ALL_REGIONS, *drawn))
     sums = {name: summarise(column, patients) for name, column in columns.items()}

@@ -155,12 +155,18 @@ def test_a_site_that_is_large_enough_and_withholds_all_scores_takes_the_headline
     assert {score.withheld_by for score in report.result.partial_scores} == {("west",)}
 
 
-def test_the_report_says_that_a_member_without_own_scores_is_in_the_test(tmp_path, summed):
+def test_the_report_says_that_a_member_without_own_scores_is_in_the_test(tmp_path):
     report, _ = study(tmp_path, SITES | {"east": (3, 3, 2)})
 
-    assert "east" in report.board[0].why_no_own_scores
-    assert all(report.board[0].why_no_own_scores in text for text in texts(tmp_path))
-    assert not summed[0].board[0].why_no_own_scores
+    assert "east" in report.board[0].missing_own_scores
+    assert all(report.board[0].missing_own_scores in text for text in texts(tmp_path))
+    (tmp_path / "large").mkdir()
+    large, _ = study(tmp_path / "large", SITES | {"east": (15, 8, 6)})
+    assert not large.board[0].missing_own_scores
+
+
+def test_a_members_auc_is_shown_with_the_number_of_its_classes(summed):
+    assert summed[0].board[0].missing_own_scores.endswith("of the 3 classes: 2 at east.")
 
 
 def test_a_class_that_a_late_site_withholds_is_that_of_the_members(tmp_path):

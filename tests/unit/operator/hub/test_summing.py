@@ -1,4 +1,4 @@
-"""When a plan adds the sites' tests in a secure sum, what follows for their split, and what a plan without one says."""
+"""When a plan adds the tests in a secure sum, what follows for the split, and the forecast without a sum."""
 
 import pytest
 from tests.unit.autoconfig import factories
