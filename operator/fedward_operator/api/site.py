@@ -25,6 +25,27 @@ class PublishedDataset(Resource):
     min_cases: int = Field(0, ge=0, description="The policy's minCases for it")
 
 
+class MeasuredCpu(Resource):
+    """The CPU of a trainer."""
+
+    cores: float = Field(gt=0, le=4096, description="The policy's limit, or else the cores of the node")
+    step_seconds: float = Field(ge=1e-3, le=1e6, description="A step of the default plan on one core, as a class")
+
+
+class MeasuredGpu(Resource):
+    """One GPU of a trainer."""
+
+    memory_gibibytes: int = Field(ge=0, le=4096, description="Its memory, rounded")
+    step_seconds: float | None = Field(None, ge=1e-3, le=1e6, description="A step of the default plan, as a class")
+
+
+class Devices(Resource):
+    """What a hospital has measured of its trainers' hardware, without any patient's data."""
+
+    cpu: MeasuredCpu | None = Field(None, description="The CPU")
+    gpu: MeasuredGpu | None = Field(None, description="The GPU")
+
+
 class FederatedSiteSpec(Resource):
     """Specification of a FederatedSite."""
 
@@ -44,6 +65,7 @@ class FederatedSiteStatus(Resource):
     last_seen: Timestamp | None = Field(None, description="Last heartbeat of a site that is not connected")
     version: str = Field("", max_length=64, pattern="^[ -~]*$", description="Version of the site's operator")
     gpus: int = Field(0, ge=0, le=1024, description="GPUs that the site allocates to one trainer")
+    devices: Devices | None = Field(None, description="Measured speed and memory; jobs assume them if left out")
     datasets: tuple[Name, ...] = Field((), max_length=64, description="Datasets that jobs can use")
     cases: dict[Annotated[str, Field(max_length=63)], Count] | None = Field(
         None, max_length=64, description="Cases per dataset, if the hospital publishes them"

@@ -219,6 +219,7 @@ class FederatedSiteStatusDict(TypedDict, total=False):
     lastSeen: str
     version: str
     gpus: int
+    devices: dict[str, Any]
     datasets: list[str]
     cases: dict[str, int]
     certificateExpires: str

@@ -2,47 +2,42 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 
-from fedward_autoconfig.duration import LONG_S, assumed_speed, show_estimate, show_phases, site_work
-from fedward_autoconfig.estimate.costs import GPU, Machine
+from fedward_autoconfig.duration import LONG_S, SiteWork, assumed_speed, show_estimate, show_phases, site_work
+from fedward_autoconfig.estimate.costs import Machine
 from fedward_autoconfig.estimate.phases import Phase, SiteEstimate, disk_need, estimate_site, job_phases
 from fedward_autoconfig.footprint import volume_gib
 from fedward_autoconfig.segmentation.transfers import ASSUMED_MBPS
 from fedward_operator import reasons
-from fedward_operator.api.job import FederatedJobSpec
 from fedward_operator.api.typed_dicts import DurationInStatusDict, SiteEstimateInStatusDict
 from fedward_operator.hub.observed import Observed
 from fedward_operator.pods import Problem
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Plan
-from fedward_protocol.quantities import parse_quantity
 from fedward_protocol.text import listed
 from fedward_protocol.wire import federation_pb2 as pb
 
 
 def estimate(
-    spec: FederatedJobSpec,
     plan: Plan,
     statistics: Mapping[str, Statistics],
-    with_gpu: Collection[str],
+    machines: Mapping[str, Machine],
     min_cases: Mapping[str, int] | None = None,
 ) -> DurationInStatusDict | None:
     """Estimate a new plan's duration, traffic and disk space; None unless the work of every training site is known."""
-    cores = float(parse_quantity(spec.resources.cpu or "0")) or GPU.cores
-    memory = int(parse_quantity(spec.resources.memory or "0")) or GPU.memory
     sites: dict[str, SiteEstimate] = {}
     speeds: dict[str, str] = {}
     needing_gpu = []
     for name in (each for each in plan.sites if each in statistics):
-        machine = Machine(name in with_gpu, cores, memory)
+        machine = machines[name]
         fewest = (min_cases or {}).get(name, 0)
         site = estimate_site(plan, statistics[name], machine, min_cases=fewest, is_external=plan.is_external(name))
         work = site_work(plan, statistics[name])
         if site is None or work is None:
             continue
         sites[name] = site
-        speeds[name] = f"a GPU, {assumed_speed(work)}" if machine.has_gpu else f"{cores:g} CPU core{'s' * (cores != 1)}"
+        speeds[name] = _show_machine(machine, site, work)
         if not (machine.has_gpu or site.is_external) and work.needs_gpu(site.computing_s):
             needing_gpu.append(name)
     if not sites or not sites.keys() >= set(plan.training_sites):
@@ -62,6 +57,16 @@ def estimate(
         "phases": {phase.value: _shown(each) for phase, each in phases.items()},
         "sites": [_site_in_status(name, site, statistics[name]) for name, site in sites.items()],
     }
+
+
+def _show_machine(machine: Machine, site: SiteEstimate, work: SiteWork) -> str:
+    if not machine.has_gpu:
+        cores = f"{machine.cores:g} CPU core{'s' * (machine.cores != 1)}"
+        return f"{cores} of measured speed" if machine.is_measured else cores
+    if not machine.is_measured:
+        return f"a GPU, {assumed_speed(work)}"
+    step = f", about {site.costs.step_s:.2g} s per step" if site.steps else ""
+    return f"a GPU of measured speed{step}"
 
 
 def _shown(number: float) -> int:

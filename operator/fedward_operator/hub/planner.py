@@ -32,6 +32,7 @@ from fedward_operator.hub.data_defaults import with_data_of_sites
 from fedward_operator.hub.duration import estimate
 from fedward_operator.hub.effort import lowered_effort, sites_with_gpu
 from fedward_operator.hub.losses import write_losses
+from fedward_operator.hub.machines import site_machines
 from fedward_operator.hub.masking import Trainers, why_unmasked
 from fedward_operator.hub.numbering import Numbering, clash_for_client, compare_numberings
 from fedward_operator.hub.observed import PlanNotes
@@ -217,6 +218,7 @@ class Planner:
             shared = shared_data(spec.data.dataset, heartbeats, described_sites(spec, sites))
             if job.spec.model.auto and (missing := shared.missing()):
                 return missing
+            machines = site_machines(spec, self._heartbeats(sites))
             with_gpu = sites_with_gpu(spec, heartbeats, {})
             # Every round would wait for a site that trains on CPUs.
             has_gpu = bool(with_gpu) and with_gpu.issuperset(heartbeats)
@@ -258,8 +260,7 @@ class Planner:
             files["choices.json"] = json.dumps([_shown(each) for each in choices[:MOST_CHOICES]], indent=1)
         files["unmasked"] = why_unmasked(job.spec, sites, trainers) or ""
         files |= _data_warnings(plan, shared)
-        all_with_gpu = sites_with_gpu(spec, self._heartbeats(sites), {})
-        if duration := estimate(spec, plan, statistics, all_with_gpu, of_all_sites.min_cases):
+        if duration := estimate(plan, statistics, machines, of_all_sites.min_cases):
             files["duration.json"] = json.dumps(duration)
         outlook = Outlook(plan, sizes, why_unsummed(job.spec, sites, trainers, capabilities))
         lasting = cautions(given, plan, earlier, shared.statistics.values(), has_run=True)

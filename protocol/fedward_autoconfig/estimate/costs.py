@@ -1,7 +1,7 @@
 """The assumed cost of one training step, one scored case, one preprocessed scan and one round's transfers.
 
 The CPU's speeds are fitted to the benchmarks' segmentation runs. The time of a classifier is extrapolated from them,
-and no GPU was measured.
+and no GPU was measured. A hospital's measured speed scales these times.
 """
 
 from __future__ import annotations
@@ -55,6 +55,8 @@ _GPU_SPEEDUP = 20
 """How many times faster than one core a GPU is assumed to compute frozen features."""
 _USUAL_STEP_WORK = 1.2e12
 """The work of a step that fills the default 8 GiB, and takes `ASSUMED_STEP_S`. A larger one takes longer."""
+ASSUMED_CORE_STEP_S = _USUAL_STEP_WORK / _WORK_PER_SECOND
+"""The assumed seconds of that step on one CPU core."""
 _MIN_FRACTION = 0.01
 """The lowest assumed share of non-zero voxels in a scan. The statistics round a smaller share to 0."""
 _BODY_WINDOWS = 0.85
@@ -69,16 +71,45 @@ _PEER_BYTE_S = 1e-9
 
 @dataclass(frozen=True, slots=True)
 class Machine:
-    """A trainer's hardware. The default cores and memory are those of the manual's policy."""
+    """A trainer's hardware. The default cores and memory are those of the manual's policy.
+
+    Attributes:
+        core_step_s, gpu_step_s: The measured seconds of a step that fills the default 8 GiB, on one whole core and on
+            the GPU. None stands for the assumed speed.
+        gpu_memory_gib: None if it is unknown.
+    """
 
     has_gpu: bool
     cores: float = 3
     memory: int = 12 * 2**30
+    core_step_s: float | None = None
+    gpu_step_s: float | None = None
+    gpu_memory_gib: int | None = None
+
+    @property
+    def is_measured(self) -> bool:
+        """Whether the speed of the device that trains was measured."""
+        return (self.gpu_step_s if self.has_gpu else self.core_step_s) is not None
+
+    @property
+    def core_speed(self) -> float:
+        """How many times faster than assumed a whole core is."""
+        return ASSUMED_CORE_STEP_S / (self.core_step_s or ASSUMED_CORE_STEP_S)
+
+    @property
+    def gpu_speed(self) -> float:
+        """How many times faster than assumed the GPU is."""
+        return ASSUMED_STEP_S / (self.gpu_step_s or ASSUMED_STEP_S)
+
+    @property
+    def thread_speed(self) -> float:
+        """How many times faster than an assumed core a single thread runs, which a limit below one core slows."""
+        return self.core_speed * min(self.cores, 1)
 
     @property
     def speedup(self) -> float:
-        """How many times faster than one core all cores run a network."""
-        return min(self.cores, MOST_SPEEDUP)
+        """How many times faster than an assumed core all cores run a network."""
+        return self.core_speed * min(self.cores, MOST_SPEEDUP)
 
     def scans_at_once(self, footprint: Footprint) -> float:
         """Return how many scans are preprocessed side by side: one on each core, as far as the memory allows."""
@@ -120,15 +151,15 @@ def site_costs(plan: Plan, site: Statistics, machine: Machine) -> Costs | None:
     if sample_s is None and not machine.has_gpu:
         return None
     footprint = case_footprint(plan, site)
-    preparation_s = footprint.cpu_s / machine.scans_at_once(footprint)
+    preparation_s = footprint.cpu_s / (machine.core_speed * machine.scans_at_once(footprint))
     if sample_s is not None and trains_only_a_linear_head(plan):
-        features_s = sample_s / (_GPU_SPEEDUP if machine.has_gpu else machine.speedup)
+        features_s = sample_s / (_GPU_SPEEDUP * machine.gpu_speed if machine.has_gpu else machine.speedup)
         scoring_s = features_s if plan.model.is_probe else 0  # a classifier keeps the features of all cases
         return Costs(0, preparation_s + features_s, scoring_s, scoring_s)
 
     batch_s = plan.training.batch_size * (sample_s or 0)
     if machine.has_gpu:
-        batch_s = ASSUMED_STEP_S * max(1.0, batch_s * _WORK_PER_SECOND / _USUAL_STEP_WORK)
+        batch_s = ASSUMED_STEP_S * max(1.0, batch_s * _WORK_PER_SECOND / _USUAL_STEP_WORK) / machine.gpu_speed
     else:
         batch_s /= machine.speedup
     step_s = batch_s
@@ -211,6 +242,7 @@ def _segmenting_seconds(plan: Plan, site: Statistics, machine: Machine, crop_s: 
         crops = max(1.0, _BODY_WINDOWS * crops)
     network_s = crop_s * crops
     metrics_s = (metrics_work(len(plan.output_names), scan.voxels) + WORK_PER_CASE) / _WORK_PER_SECOND
+    metrics_s /= machine.thread_speed
     if machine.has_gpu:
         # The other cores compute the metrics while the GPU predicts the next case.
         return max(network_s, metrics_s / max(1, machine.cores - 1))

@@ -100,6 +100,44 @@ spec:
                 default: 0
                 minimum: 0
                 maximum: 1024
+              devices:
+                type: object
+                description: Measured speed and memory; jobs assume them if left out
+                properties:
+                  cpu:
+                    type: object
+                    description: The CPU
+                    required:
+                    - cores
+                    - stepSeconds
+                    properties:
+                      cores:
+                        type: number
+                        description: The policy's limit, or else the cores of the node
+                        maximum: 4096
+                        minimum: 0
+                        exclusiveMinimum: true
+                      stepSeconds:
+                        type: number
+                        description: A step of the default plan on one core, as a class
+                        minimum: 0.001
+                        maximum: 1000000.0
+                  gpu:
+                    type: object
+                    description: The GPU
+                    required:
+                    - memoryGibibytes
+                    properties:
+                      memoryGibibytes:
+                        type: integer
+                        description: Its memory, rounded
+                        minimum: 0
+                        maximum: 4096
+                      stepSeconds:
+                        type: number
+                        description: A step of the default plan, as a class
+                        minimum: 0.001
+                        maximum: 1000000.0
               datasets:
                 type: array
                 description: Datasets that jobs can use

@@ -9,6 +9,8 @@ from fedward_cli.cluster.watch import of_job
 from fedward_cli.terminal.view import Lines
 from fedward_operator.conditions import find
 
+FIXED_STEPS = {"training": {"localSteps": 100}}
+
 
 async def planned(auto, gpu, gpus_at_east):
     hub = Hub()
@@ -100,3 +102,32 @@ def test_the_measured_duration_includes_scoring_and_preprocessing(scoring_s, rem
         job = job.after(10, **RUNNING | {"progress": measured})
         assert job.status["duration"]["remainingSeconds"] == remaining_s
         assert job.status["duration"]["seconds"] == min(205 + remaining_s, 2**31 - 1)
+
+
+async def status_with(devices_at_east, **fields):
+    """Return the status of an automatic job at equal sites, of which only east has measured its devices."""
+    hub = Hub()
+    for site in SITES:
+        join(hub, site, sharing(statistics(cases=115)), gpus=1, devices=devices_at_east if site == "east" else None)
+    assert await settle(hub, spec(**{"model": {"auto": {}}, "rounds": {}} | fields))
+    return hub.api.status
+
+
+async def test_a_quarter_of_a_core_trains_and_scores_four_times_as_long():
+    async def phases(cores):
+        return (await status_with({"cpu": {"cores": cores, "stepSeconds": 400}}, **FIXED_STEPS))["duration"]["phases"]
+
+    whole = await phases(1)
+    quarter = await phases(0.25)
+
+    for phase in ("training", "validation"):
+        assert quarter[phase] == pytest.approx(4 * whole[phase], rel=0.05)
+
+
+async def test_a_gpu_that_was_measured_as_slow_limits_the_job():
+    on_gpus = FIXED_STEPS | {"resources": {"gpu": {"count": 1}}}
+    assumed = (await status_with(None, **on_gpus))["duration"]
+    slow = (await status_with({"gpu": {"memoryGibibytes": 15, "stepSeconds": 1}}, **on_gpus))["duration"]
+
+    assert slow["slowestSite"] == "east"
+    assert slow["phases"]["training"] == pytest.approx(5 * assumed["phases"]["training"], rel=0.02)
