@@ -29,12 +29,14 @@ from fedward_server.decide import round_counts_from
 from fedward_server.headlines import has_mixed_scores
 from fedward_server.messages import site_state
 from fedward_server.state import JobState, Phase
+from fedward_server.time_shares import SITE_STAGES, RoundTimer, stages_of
 
 PREFIX = "fedward_aggregator_"
 SECONDS = (1, 3, 10, 30, 60, 120, 300, 600, 1200, 1800, 3600, 7200, 14_400, 28_800)
-"""The buckets of duration histograms: a stage of a small job takes seconds, a round of a large one hours."""
+"""The buckets of duration histograms: a stage of a small job takes seconds, a round of a large one hours.
+
+They are too wide for quantiles, so the dashboards divide the sum by the count."""
 SITE_STATES = ("Absent", "Attending", "Training", "Submitted", "Lost", "Failed")
-SITE_STAGES = ("fetch", "evaluate", "train", "filter", "submit")
 
 _SITE = ("site",)
 _GAUGES: dict[str, tuple[str, tuple[str, ...]]] = {
@@ -51,6 +53,7 @@ _GAUGES: dict[str, tuple[str, tuple[str, ...]]] = {
         "When the open round's deadline ends, the grace after it not counted; absent while no round is open",
         (),
     ),
+    "last_round_seconds": ("Time from the opening of the last finished round to its model", ()),
     "updates_arrived": ("Updates that have arrived in the open round", ()),
     "quorum": ("Updates that may close a round", ()),
     "sites": ("Sites by state", ("state",)),
@@ -105,6 +108,12 @@ _GAUGES: dict[str, tuple[str, tuple[str, ...]]] = {
         ("site", "reason"),
     ),
     "site_stage_seconds": ("Duration of a stage in the site's last counted round", ("site", "stage")),
+    "site_round_share_ratio": (
+        "The site's share of the last finished round in training, transfer, idle and unaccounted; they add up to 1, "
+        "and one that was not measured is absent",
+        ("site", "activity"),
+    ),
+    "site_in_last_round": ("1 if the last finished round received the site's update, 0 if not", _SITE),
     "site_spent_epsilon": (
         "Privacy loss of the site's whole dataset in all jobs, by its gateway's noise; absent if this job has none, "
         "infinite if another had none",
@@ -261,22 +270,15 @@ def _site_samples(name: str, state: JobState) -> Iterator[Sample]:
         yield "site_spent_epsilon", (name,), release.spent_epsilon or math.inf
 
 
-def stages_of(update: events.UpdateArrived, opened_at: float) -> dict[str, float]:
-    """Return the seconds that a site spent fetching, evaluating, training, filtering and submitting in a round.
-
-    Most are reported by the site. A duration that is not positive, or longer than the time since `opened_at`, is left
-    out, because it would distort the cumulative metrics for good.
-    """
-    report, release = update.report, update.release
-    reported = (
-        report.fetch_seconds,
-        report.evaluate_seconds,
-        report.train_seconds,
-        release.filter_seconds if release is not None else 0.0,
-        update.submit_seconds,
-    )
-    stages = zip(SITE_STAGES, reported, strict=True)
-    return {stage: seconds for stage, seconds in stages if 0 < seconds <= update.at - opened_at}
+def _round_samples(timer: RoundTimer) -> Iterator[Sample]:
+    last = timer.last  # read once: the event loop may replace it meanwhile
+    if last is None:
+        return
+    yield "last_round_seconds", (), last.seconds
+    for name, shares in last.shares.items():
+        yield "site_in_last_round", (name,), name in last.arrived
+        for activity, share in shares.items():
+            yield "site_round_share_ratio", (name, activity), share
 
 
 class Metrics(Collector):
@@ -317,7 +319,8 @@ class Metrics(Collector):
         for stage in (*SITE_STAGES, "wait", "aggregate"):
             self._stages.labels(stage)
         self._plan = plan
-        self._sources: list[Callable[[], Iterable[Sample]]] = []
+        self._timer = RoundTimer()
+        self._sources: list[Callable[[], Iterable[Sample]]] = [partial(_round_samples, self._timer)]
         self.registry.register(self)
 
     def watch_job(self, job: WatchedJob) -> None:
@@ -343,6 +346,7 @@ class Metrics(Collector):
 
     def take(self, before: JobState, event: events.AnyEvent) -> None:
         """Update counters and histograms for a new or replayed event; `before` is the state in which it happened."""
+        self._timer.take(before, event)
         if isinstance(event, events.UpdateArrived):
             self._updates.labels(event.site).inc()
         if not isinstance(event, events.ModelMade) or before.closed is None:

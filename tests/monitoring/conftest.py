@@ -92,6 +92,7 @@ class History:
         self._reuse_a_name()
         self._wait_for_people()
         self._study_under_default_policies(folder)
+        self._train_on_unequal_gpus()
 
     def open(self, dashboard: str, moment: str, **variables: str) -> Dashboard:
         return Dashboard(self.prometheus, dashboard, self.moments[moment], **variables)
@@ -214,6 +215,24 @@ class History:
             study.run_rounds(1, VALIDATIONS[name])
             study.finish(VALIDATIONS[name], TESTS[name], is_summed="clear" not in name)
         self._scrape("studies ended")
+
+    def _train_on_unequal_gpus(self) -> None:
+        """Run rounds of 162 and 161 seconds. North is slow, and south misses the second."""
+        jobs = {
+            "masked": Job(self.hub, "unequal", "masked", rounds={"count": 5}).start(),
+            "plain": Job(self.hub, "unequal", "plain", aggregation={"secure": False}).start(),
+        }
+        assert jobs["masked"].plan.aggregation.is_secure, "the default"
+        for job in jobs.values():
+            job.run_timed_round(162, east=30, north=140, south=70)
+            job.run_timed_round(161, east=20, north=150)
+        self._pods |= {f"{name}-1": job.metrics.registry for name, job in jobs.items()}
+        self._scrape("unequal")
+        for name, job in jobs.items():
+            job.restart()
+            del self._pods[f"{name}-1"]
+            self._pods[f"{name}-2"] = job.metrics.registry
+        self._scrape("unequal, restarted")
 
     def _scrape(self, moment: str) -> None:
         """Scrape the pods for two minutes."""

@@ -12,6 +12,7 @@ from types import SimpleNamespace
 from tests.unit.operator.hub import factories
 from tests.unit.operator.hub.simulated_hub import Api
 from tests.unit.operator.site.conftest import policy, resource, site_job, stored
+from tests.unit.server.aggregator_bench import update_arrived
 from tests.unit.server.metrics.simulated_job import SimulatedJob
 
 from fedward_node.gateway import metrics as gateway_metrics
@@ -101,6 +102,24 @@ class Job(SimulatedJob):
         """Run a round in which each site reports these means of ten cases."""
         for site, means in zip(SITES, scores, strict=True):
             self.submit(site, {name: (10 * mean, 10) for name, mean in means.items()}, **changes)
+        self.close()
+        self.reconcile()
+
+    def run_timed_round(self, seconds: float, **training_s: float) -> None:
+        """Run a round in which each site fetches for 1 s, validates for 2 s, trains, and uploads for 4 s."""
+        opened = self.state.opened_at
+        trained = {site: opened + 3 + training_s[site] for site in sorted(training_s, key=training_s.get)}
+        upload_starts = trained
+        if self.plan.aggregation.is_secure:
+            for site, at in trained.items():
+                self.take(events.UpdateReady(at=at, site=site))
+            begun = max(trained.values())
+            self.take(events.SumBegun(at=begun, roster=events.Roster(members=tuple(sorted(trained)))))
+            upload_starts = dict.fromkeys(trained, begun)
+        for site, at in upload_starts.items():
+            times = {"train_seconds": training_s[site], "waited_seconds": at - trained[site]}
+            self.take(update_arrived(site, at=at + 4, round=self.state.round, **times))
+        self.now = opened + seconds - 2
         self.close()
         self.reconcile()
 

@@ -240,12 +240,42 @@ def test_a_job_shows_who_holds_it_up_and_when_it_will_end(history):
     assert history.open("job", "queued", **BRAIN)["Time left"] == "No data"
 
 
+@pytest.mark.parametrize("moment", ["unequal", "unequal, restarted"])
+@pytest.mark.parametrize("name", ["masked", "plain"])
+def test_a_job_shows_each_sites_share_of_the_last_round(history, name, moment):
+    def row(site, update, *seconds):
+        shares = (each if each == "unknown" else pytest.approx(each / 161) for each in seconds)
+        columns = ("Site", "Update", "Training", "Transfer", "Idle", "Unaccounted")
+        return dict(zip(columns, (site, update, *shares), strict=True))
+
+    job = history.open("job", moment, job_namespace="unequal", job_name=name)
+    assert job["Time in the last round"] == [
+        row("east", "arrived", 22, 5, 134, 0),
+        row("north", "arrived", 152, 5, 4, 0),
+        row("south", "missing", "unknown", "unknown", "unknown", 161),
+    ]
+    assert job["Duration by stage"]["train"][-1] == 85, "without south's earlier round"
+
+
+@pytest.mark.parametrize("moment", ["unequal", "unequal, restarted"])
+@pytest.mark.parametrize("name", ["masked", "plain"])
+def test_the_durations_of_rounds_are_exact(history, name, moment):
+    job = history.open("job", moment, job_namespace="unequal", job_name=name)
+    shown = {legend: values[-1] for legend, values in job["Round duration"].items()}
+    assert shown == {"last round": 161, "mean": 161.5, "mean wait for updates": (110 + 130) / 2}
+    assert history.open("federation", moment)["Round duration"][f"unequal/{name}"][-1] == 161
+
+
+def test_the_duration_of_a_gateways_filters_is_exact(history):
+    assert history.open("site", "training")["Filter duration"] == 0.2
+
+
 @pytest.mark.parametrize("moment", ["ended", "long ended"])
 def test_a_finished_job_opens_with_its_result(history, moment):
     job = history.open("job", moment, **BRAIN)
     assert (job["Time left"], job["Waiting for"]) == ("ended", ["no site"])
     assert [job["Score over time"][each][-1] for each in ("pooled Dice", "best mean")] == [0.7, 0.85]
-    assert {title for title in job.panels if job.is_empty(title)} <= {"Training loss", "Slowest sites"}
+    assert {title for title in job.panels if job.is_empty(title)} <= {"Training loss", "Time in the last round"}
 
 
 def test_a_site_counts_the_jobs_that_await_approval(history):
@@ -261,7 +291,7 @@ def test_under_default_policies_each_panel_of_the_first_screen_has_data(history,
     expected = {
         # The alert rules run only now, and these trainers check no labels.
         "federation": {"Alerts", "Firing alerts"} | ({"Progress"} if moment == "ended" else set()),
-        "job": {"Check of labels"} | ({"Slowest sites"} if moment == "ended" else set()),
+        "job": {"Check of labels"} | ({"Time in the last round"} if moment == "ended" else set()),
         "site": set(),
     }
     assert empty == expected[dashboard]

@@ -41,3 +41,9 @@ def test_a_dashboard_opens_with_the_learning_curve_and_about_a_dozen_panels(name
     assert (first["type"], first["title"].startswith("Score")) == ("timeseries", True)
     assert sum(panel["type"] != "row" for panel in panels) <= 14
     assert all(panel["collapsed"] for panel in panels if panel["type"] == "row")
+
+
+def test_no_dashboard_or_alert_estimates_a_quantile_from_buckets():
+    # It would show 210 s for any round between two and five minutes.
+    paths = [*CHARTS.glob("*/dashboards/*.json"), *CHARTS.glob("*/rules/*.yaml")]
+    assert [path.name for path in paths if "histogram_quantile" in path.read_text(encoding="utf-8")] == []

@@ -230,6 +230,7 @@ class JobMetrics:
         self._metric_names: frozenset[str] = frozenset()
         self._cases = 0
         self._last_stage: tuple[str, float] | None = None
+        self._awaited_sums = 0
         self.streams = 0
         self.score = ""
         self.most_metrics = MOST_METRICS
@@ -261,13 +262,34 @@ class JobMetrics:
         with self._relayed.track_inprogress():
             yield
 
+    @contextmanager
+    def awaiting_sum(self) -> Iterator[None]:
+        """Count the stage "submit" as "wait" during the `with` block, in which an update waits for the other sites.
+
+        The trainer cannot tell that wait from the upload, because its call lasts until the secure sum has ended.
+        """
+        self._count_submission()
+        self._awaited_sums += 1
+        try:
+            yield
+        finally:
+            self._count_submission()
+            self._awaited_sums -= 1
+
+    def _count_submission(self) -> None:
+        if self._last_stage is not None and self._last_stage[0] == "submit":
+            self._count_time("submit", 0.0)
+
+    def _true_stage(self, reported: str) -> str:
+        return "wait" if reported == "submit" and self._awaited_sums else reported
+
     def show_progress(self, progress: pb.Progress) -> None:
         """Update the trainer's Prometheus metrics from a progress report that the gateway has already validated."""
         metrics, key = self.of_gateway, self._key
         if progress.round:  # 0 while the trainer waits
             metrics.round.labels(*key).set(progress.round)
         metrics.stage.remove_by_labels(dict(zip(JOB, key, strict=True)))
-        metrics.stage.labels(*key, progress.stage).set(1)
+        metrics.stage.labels(*key, self._true_stage(progress.stage)).set(1)
         metrics.progress.labels(*key).set(progress.fraction)
         if math.isfinite(progress.loss):
             metrics.loss.labels(*key).set(progress.loss)
@@ -307,7 +329,7 @@ class JobMetrics:
         if before == "train":
             self.of_gateway.stage_seconds.labels(*self._key, "load").inc(seconds * data_wait_ratio)
             seconds *= 1 - data_wait_ratio
-        self.of_gateway.stage_seconds.labels(*self._key, before).inc(seconds)
+        self.of_gateway.stage_seconds.labels(*self._key, self._true_stage(before)).inc(seconds)
 
     def show_evaluation(self, sent: pb.Evaluation | pb.UpdateReport) -> None:
         """Publish the mean scores of an evaluation that is sent to the hub as Prometheus gauges.

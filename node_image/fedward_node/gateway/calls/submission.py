@@ -244,7 +244,9 @@ class Submissions:
             held = await self._hold(submission, training, identity)
         async with aclosing(self._masking.requested_sums(token, held)) as sums:
             while True:
-                reply = await self._send_masked(submission, held, await anext(sums))
+                with self._metrics.of(token.job).awaiting_sum():
+                    joined = await anext(sums)
+                reply = await self._send_masked(submission, held, joined)
                 if reply.refusal.reason == Reason.ALREADY_SUBMITTED:
                     raise RefusedError(Reason.WRONG_OFFSET, "the hub still has the update of a void sum")
                 if reply.HasField("refusal") and reply.refusal.reason not in _SUM_IS_OVER:

@@ -4,7 +4,7 @@ from prometheus_client import generate_latest
 from prometheus_client.parser import text_string_to_metric_families
 from tests.unit.server.aggregator_bench import PLAN, update_arrived
 
-from fedward_protocol.plan import Evaluation, Rounds
+from fedward_protocol.plan import Evaluation, FedAvg, Rounds
 from fedward_server import events
 from fedward_server.connections import Connections
 from fedward_server.metrics import Metrics
@@ -22,12 +22,16 @@ def plan_of(sites, rounds=3, metric="dice", external=()):
 class SimulatedJob:
     """Record events as the aggregator's job does; each takes a second, training a minute."""
 
-    def __init__(self, sites=("east", "north"), rounds=3, metric="dice", external=(), initial=None, regions=None):
+    def __init__(
+        self, sites=("east", "north"), rounds=3, metric="dice", external=(), initial=None, regions=None, is_secure=False
+    ):
         self.plan, self.now, self.history = plan_of(sites, rounds, metric, external), 1_000.0, []
         if initial:
             self.plan = self.plan.model_copy(update={"model": self.plan.model.model_copy(update={"initial": initial})})
         if regions:
             self.plan = self.plan.model_copy(update={"data": self.plan.data.model_copy(update={"regions": regions})})
+        if is_secure:
+            self.plan = self.plan.model_copy(update={"aggregation": FedAvg(secure=True)})
         self.restart()
         self.record(events.AttemptStarted, attempt=1, plan=self.plan.digest())
         self.record(events.ModelMade, model=self.model(0), seconds=0, shares={})

@@ -66,6 +66,16 @@ async def test_the_hub_receives_the_mean_and_neither_the_number_of_cases_nor_the
     assert not [path for path in (site.folder / "gateway/releases").rglob("*") if path.is_file()]
 
 
+async def test_a_trainer_whose_update_awaits_its_sum_is_shown_as_waiting(site, hub, round_, connect):
+    gateway = await connect()
+    gateway.submit()
+    await round_.ready()
+    await gateway.stream.write(pb.SiteMessage(progress=pb.Progress(round=1, stage="submit")))
+    await hub.receive("progress")
+    job = {"job_namespace": PLAN.job.namespace, "job_name": PLAN.job.name}
+    assert site.value("trainer_stage", stage="wait", **job) == 1
+
+
 async def test_progress_does_not_reveal_the_number_of_training_cases(hub, connect):
     gateway = await connect()
     await gateway.stream.write(pb.SiteMessage(progress=pb.Progress(round=1, stage="train", fraction=1 / 27)))
