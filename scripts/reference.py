@@ -41,6 +41,7 @@ PLANNED_FIELDS = (
     "training.cpuAmp",
     "training.normalization",
     "training.robustScaling",
+    "training.uprightSlices",
     "training.initialOutputs",
     "training.initialChannels",
     "training.initialTargets",

@@ -16,6 +16,7 @@ from PIL import Image
 from fedward_imaging.boxes import Box, bounding_box, shape_of, whole
 from fedward_imaging.datasets import colour_index
 from fedward_imaging.hounsfield import Scale, in_ct_windows, scale_of
+from fedward_imaging.io.grids import is_on_body_axes
 from fedward_protocol.ct_windows import BRAIN, CT_WINDOWS, LUNG_AND_BONE, SOFT_TISSUE
 
 if TYPE_CHECKING:
@@ -66,10 +67,7 @@ def colour(number: int) -> Colour:
 
 def has_body_axes(scan: Scan | Images) -> bool:
     """Return whether a scan's axes point to the patient's right and front or head, and not along a picture's edges."""
-    if scan.image.shape[3] > 1 or scan.is_turned:
-        return True
-    # A slice that is stored on these axes has the same header as a radiograph, so only its values can tell.
-    return scan.has_position and any(scale_of(channel) is Scale.HOUNSFIELD for channel in scan.image)
+    return is_on_body_axes(scan.image, scan.affine)
 
 
 def as_viewed(values: NDArray[Any], *, on_body_axes: bool) -> NDArray[Any]:

@@ -96,6 +96,7 @@ def inherit(
         _inherit_geometry(draft, plan)
     if draft.only_evaluates:
         inherit_field(draft, "training.amp", None if plan.training.amp else False)
+        inherit_field(draft, "training.uprightSlices", plan.training.upright_slices)
         _inherit_checks(draft, earlier)
     inherit_field(draft, "training.fitWindows", plan.training.fit_windows)
     inherit_field(draft, "training.robustScaling", plan.training.robust_scaling)
@@ -175,7 +176,7 @@ def contradictions(plan: Plan, earlier: EarlierModel) -> list[Finding]:
         theirs |= _arguments(earlier.plan, plan)
     if not only_evaluates:  # the weights are the same without these
         del own["training.fitWindows"], own["training.robustScaling"], own["training.mirrorPrediction"]
-        del own["data.decisionWeights"], own["data.classLevel"]
+        del own["data.decisionWeights"], own["data.classLevel"], own["training.uprightSlices"]
         own.pop("training.mirror", None)
         own.pop("model.network.args.mirror_axis", None)
     if plan.training.initial_outputs:  # the task has its own words for a change of regions
@@ -302,6 +303,7 @@ def _preparation(plan: Plan) -> dict[str, Any]:
         "training.resize": bool(training.resize),
         "training.fitWindows": bool(training.fit_windows),
         "training.robustScaling": bool(training.robust_scaling),
+        "training.uprightSlices": bool(training.upright_slices),
         "training.mirrorPrediction": bool(prediction_axes(plan)),
         "training.activation": training.activation or "sigmoid",
         "training.largestComponent": training.largest_component or None,

@@ -22,7 +22,7 @@ UNVARIED = {
         "training.loss training.spacing training.resize training.pictureSize training.weightCap training.activation "
         "training.normalization training.robustScaling training.mirror training.mirrorPrediction "
         "training.augmentation training.foregroundFraction training.initialOutputs training.warmupSteps "
-        "training.largestComponent training.componentShare "
+        "training.largestComponent training.componentShare training.uprightSlices "
         "training.updateRms training.fitWindows training.predictionChecks "
         "training.coarseProfile training.imageSizeRange rounds.patience "
         "aggregation.weightExponent aggregation.serverMomentum aggregation.serverSchedule "

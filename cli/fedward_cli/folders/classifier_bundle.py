@@ -32,6 +32,7 @@ def classifier_files(plan: Plan, thresholds: Mapping[str, float]) -> dict[str, s
         "scalings": [each.model_dump(include=_SCALING_FIELDS) for each in normalization_of(plan)],
         "windows": classifier.window_count(plan.training),
         "repaired_channels": repaired_channels(plan),
+        "upright_slices": bool(plan.training.upright_slices),
         "axes": ["slice", "channel", "row", "column"],
         "patch": plan.training.patch,
         "slice_axis": architecture.slice_axis,

@@ -12,7 +12,7 @@ from torch.nn import functional
 
 from fedward_imaging.arrays import Floats
 from fedward_imaging.classification.lesion_crop import views_of_crop
-from fedward_imaging.classification.pictures import crop_of_lesion, normalizations, repaired
+from fedward_imaging.classification.pictures import crop_of_lesion, is_turned, normalizations, repaired
 from fedward_imaging.classification.slices import as_viewed, cut_into_pictures
 from fedward_imaging.datasets import wanted_channels
 from fedward_imaging.datasets.checking import Images, Scan
@@ -69,8 +69,8 @@ def heat_map(scan: Scan | Images, evidence: Floats, plan: Plan) -> HeatMap:
     by_window = planes.reshape(-1, window_count(plan.training), *planes.shape[1:])[channels]
     window, name = _window_of_evidence(by_window[0], heat, normalizations(plan)[channels[0]])
     pixels = np.rint(255 * by_window[:, window]).astype(np.uint8)
-    if scan.image.shape[3] == 1 and has_body_axes(scan) and not scan.is_turned:
-        # The model takes such a slice as it is stored.
+    if scan.image.shape[3] == 1 and has_body_axes(scan) != is_turned(scan, plan):
+        # A model without `training.uprightSlices` takes such a slice upside down.
         pixels, heat = pixels[:, ::-1, ::-1], heat[::-1, ::-1]
     caption = [view] if len(views) > 1 or name else []
     caption += [PLANES[axis]] if has_volumes(plan.training) else []
@@ -93,7 +93,7 @@ def _window_of_evidence(windows: Floats, heat: Floats, scaling: Normalization) -
 
 def _shown_pictures(scan: Scan | Images, plan: Plan) -> list[tuple[int, torch.Tensor]]:
     """Return the model's 2D images of a scan in the size for people, each with the axis along which it is cut."""
-    image = crop_of_lesion(scan) if plan.data.lesion else as_viewed(scan.image, is_turned=scan.is_turned)
+    image = crop_of_lesion(scan, plan) if plan.data.lesion else as_viewed(scan.image, is_turned=is_turned(scan, plan))
     image = repaired(image, plan)
     axis = architecture_of(plan.model).slice_axis if has_volumes(plan.training) else 2
     lengths = np.delete(np.linalg.norm(scan.affine[:3, :3], axis=0) * image.shape[1:], axis)

@@ -44,7 +44,7 @@ def read_window(case: Case, plan: Plan) -> tuple[Scan, list[Finding]] | None:
     if found is None:
         return None
     scan, sample = found
-    crop = crop_of_lesion(scan)
+    crop = crop_of_lesion(scan, plan)
     if sample.min() == sample.max() or has_blank_slices(crop[0]):
         return None
     warnings = unlike_training(sample.reshape(1, -1, 1, 1), None, plan, crop)

@@ -13,6 +13,7 @@ from fedward_imaging.classification.lesion_crop import crop_around, pictures_of_
 from fedward_imaging.classification.slices import as_viewed, cut_into_pictures
 from fedward_imaging.damage.extreme_values import repair_image
 from fedward_imaging.datasets.checking import Images, Scan
+from fedward_imaging.io.grids import is_on_body_axes
 from fedward_imaging.training.dimensions import check_dimensions
 from fedward_protocol.classifier import architecture_of
 from fedward_protocol.findings import Code
@@ -29,12 +30,17 @@ def pictures_of_scan(scan: Scan | Images, plan: Plan) -> torch.Tensor:
     """
     if plan.data.lesion:
         check_dimensions(scan.image.shape[1:], plan)
-        crop = repaired(crop_of_lesion(scan), plan)
+        crop = repaired(crop_of_lesion(scan, plan), plan)
         return pictures_of_crop(crop, plan.training.patch, normalizations(plan))
-    return pictures_of(as_viewed(scan.image, is_turned=scan.is_turned), plan)
+    return pictures_of(as_viewed(scan.image, is_turned=is_turned(scan, plan)), plan)
 
 
-def crop_of_lesion(scan: Scan | Images) -> NDArray[np.float32]:
+def is_turned(scan: Scan | Images, plan: Plan) -> bool:
+    """Return whether a classifier turns a single slice from RAS axes by 180 degrees, as a viewer does."""
+    return is_on_body_axes(scan.image, scan.affine) if plan.training.upright_slices else scan.is_turned
+
+
+def crop_of_lesion(scan: Scan | Images, plan: Plan) -> NDArray[np.float32]:
     """Return the part (channels, X, Y, Z) of a scan that a classifier of lesions sees.
 
     A site's case without a lesion has no class, but passes the network so that it is counted like any other. The middle
@@ -49,7 +55,7 @@ def crop_of_lesion(scan: Scan | Images) -> NDArray[np.float32]:
         box = tuple(slice(size // 2 - size // 16, size // 2 + size // 16 + 1) for size in scan.image.shape[1:])
     else:
         raise RefusedError(Reason.LABEL_MISSING, "the model classifies a lesion", "read the scan with its mask")
-    return as_viewed(crop_around(scan.image, box, scan.affine), is_turned=scan.is_turned)
+    return as_viewed(crop_around(scan.image, box, scan.affine), is_turned=is_turned(scan, plan))
 
 
 def pictures_of(image: NDArray[np.float32], plan: Plan) -> torch.Tensor:

@@ -144,4 +144,4 @@ def read_for_classifier(case: Case, plan: Plan) -> tuple[Scan | Images, list[Fin
     scan = read_lesion(case, channels)
     if scan.lesion is None:
         raise RefusedError(Reason.LABEL_MISSING, "the mask marks no lesion", "if the scan shows one, draw it")
-    return scan, unlike_training(scan.image, None, plan, crop_of_lesion(scan))
+    return scan, unlike_training(scan.image, None, plan, crop_of_lesion(scan, plan))

@@ -20,6 +20,8 @@ SAME_PLACE_MM = 0.01
 """Positions that are closer than this differ by rounding only."""
 SAME_SIZE = 0.01
 """The share by which two statements of a voxel's size may differ through rounding."""
+_BELOW_TISSUE = -500
+"""The Hounsfield units below which a CT has only air, lung and padding."""
 
 _orientations: Any = orientations  # has no type annotations
 
@@ -67,7 +69,8 @@ class Grid:
     def is_turned(self) -> bool:
         """Whether reorienting to RAS flips or swaps the first two axes.
 
-        It does for a CT slice, but not for a PNG, a JPEG or a radiograph.
+        It does for a CT slice from DICOM, but not for a PNG, a JPEG or a radiograph. A classifier without
+        `training.uprightSlices` turns only such slices.
         """
         return not np.allclose(self.ras_affine[:3, :2], self.affine[:3, :2])
 
@@ -172,6 +175,23 @@ def _with_spacing(affine: Affine, spacing: NDArray[np.float64]) -> Affine:
 def _is_placeholder(affine: Affine) -> bool:
     # Without a position, nibabel writes the identity and SimpleITK diag(-1, -1, 1).
     return bool(np.allclose(np.abs(affine), np.eye(4)))
+
+
+def is_on_body_axes(image: NDArray[Any], affine: Affine) -> bool:
+    """Return whether the axes of an image (channels, X, Y, Z) point to the patient's right and front or head.
+
+    Otherwise they run along the edges of a picture. Both arguments are on the closest RAS axes, so the answer does not
+    depend on the order in which a file stores the voxels. Models with `training.uprightSlices` depend on this rule.
+    """
+    spacing = spacing_of(affine)
+    in_voxels = affine[:3] / spacing[:, None]
+    is_straight = np.allclose(in_voxels[:, :3], np.eye(3), atol=1e-6)
+    is_at_origin = np.abs(in_voxels[:2, 3]).max() <= 1  # MATLAB counts from 1
+    has_thickness = spacing[2] > 1 + SAME_SIZE
+    if image.shape[3] > 1 or has_thickness or not (is_straight and is_at_origin):
+        return True
+    # A radiograph has such a header too, so only the values can tell. Without a pixel size, it is a converted picture.
+    return not np.allclose(spacing, 1) and bool(image.min() < _BELOW_TISSUE and image.max() > 0)
 
 
 def turn_like(values: NDArray[Any], affine: Affine, target: Affine) -> tuple[NDArray[Any], Affine]:

@@ -36,6 +36,7 @@ def training_of(spec: FederatedJobSpec, capabilities: Capabilities) -> Training:
         "coarse_profile": _has_coarse_profile(spec) or None,
         "mirror": _mirror(spec),
         "component_share": _component_share(spec, capabilities),
+        "upright_slices": _has_upright_slices(spec, capabilities) or None,
     }
     training = spec.training.model_copy(update=defaults)
     default = default_normalization(spec.data.modalities)
@@ -65,6 +66,14 @@ def _component_share(spec: FederatedJobSpec, capabilities: Capabilities) -> floa
     if capabilities.is_ruled_out(Capability.COMPONENT_SHARE):
         return None  # a trainer of the last release cannot read the field
     return COMPONENT_SHARE
+
+
+def _has_upright_slices(spec: FederatedJobSpec, capabilities: Capabilities) -> bool:
+    if spec.training.upright_slices is not None or not spec.rounds.count:
+        return bool(spec.training.upright_slices)  # an evaluation keeps the rule of its model
+    task = spec.built_in_task
+    classifies_images = task is not None and task.has_targets and len(spec.training.patch) == 2
+    return classifies_images and not capabilities.is_ruled_out(Capability.UPRIGHT_SLICES)
 
 
 def _has_coarse_profile(spec: FederatedJobSpec) -> bool:

@@ -164,6 +164,7 @@ EFFECTS: Mapping[str, Effect] = {
     "training.resize": _PREDICTION,
     "training.fitWindows": _PREDICTION,
     "training.robustScaling": _PREDICTION,
+    "training.uprightSlices": _PREDICTION,
     "training.mirrorPrediction": _PREDICTION,
     "training.pictureSize": _PREDICTION,
     "training.imageSizeRange": _TRAINING,

@@ -295,6 +295,17 @@ class Training(Frozen):
         ]
         | None
     ) = Field(None, exclude_if=is_unset)
+    upright_slices: (
+        Annotated[
+            bool,
+            Field(
+                description="Whether a single CT or MR slice is turned as a viewer shows it, however it is stored; a "
+                "job that trains on 2D images gets this, and a plan without it takes a slice on RAS axes upside down",
+            ),
+            AppliesTo(CLASSIFICATION),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
     mirror: (
         Annotated[
             tuple[Axis, ...],

@@ -774,6 +774,11 @@ spec:
                     description: Whether padding becomes background and a few extreme voxels are clipped before zscore or
                       nonzero scales a channel; other scans stay as they are. An automatic job turns this on. Your own MONAI
                       bundle ignores it
+                  uprightSlices:
+                    type: boolean
+                    description: 'Whether a single CT or MR slice is turned as a viewer shows it, however it is stored; a
+                      job that trains on 2D images gets this, and a plan without it takes a slice on RAS axes upside down.
+                      Task: classification'
                   mirror:
                     type: array
                     description: 'Axes along which crops are mirrored at random: 0 left-right, 1 front-back, 2 foot-head;
@@ -2097,12 +2102,14 @@ spec:
             && (has(self.spec.training.normalization) == has(oldSelf.spec.training.normalization) && (!has(self.spec.training.normalization)
             || self.spec.training.normalization == oldSelf.spec.training.normalization)) && (has(self.spec.training.robustScaling)
             == has(oldSelf.spec.training.robustScaling) && (!has(self.spec.training.robustScaling) || self.spec.training.robustScaling
-            == oldSelf.spec.training.robustScaling)) && (has(self.spec.training.mirror) == has(oldSelf.spec.training.mirror)
-            && (!has(self.spec.training.mirror) || self.spec.training.mirror == oldSelf.spec.training.mirror)) && (has(self.spec.training.mirrorPrediction)
-            == has(oldSelf.spec.training.mirrorPrediction) && (!has(self.spec.training.mirrorPrediction) || self.spec.training.mirrorPrediction
-            == oldSelf.spec.training.mirrorPrediction)) && (has(self.spec.training.augmentation) == has(oldSelf.spec.training.augmentation)
-            && (!has(self.spec.training.augmentation) || (has(self.spec.training.augmentation.probability) == has(oldSelf.spec.training.augmentation.probability)
-            ? !has(self.spec.training.augmentation.probability) || self.spec.training.augmentation.probability == oldSelf.spec.training.augmentation.probability
+            == oldSelf.spec.training.robustScaling)) && (has(self.spec.training.uprightSlices) == has(oldSelf.spec.training.uprightSlices)
+            && (!has(self.spec.training.uprightSlices) || self.spec.training.uprightSlices == oldSelf.spec.training.uprightSlices))
+            && (has(self.spec.training.mirror) == has(oldSelf.spec.training.mirror) && (!has(self.spec.training.mirror) ||
+            self.spec.training.mirror == oldSelf.spec.training.mirror)) && (has(self.spec.training.mirrorPrediction) == has(oldSelf.spec.training.mirrorPrediction)
+            && (!has(self.spec.training.mirrorPrediction) || self.spec.training.mirrorPrediction == oldSelf.spec.training.mirrorPrediction))
+            && (has(self.spec.training.augmentation) == has(oldSelf.spec.training.augmentation) && (!has(self.spec.training.augmentation)
+            || (has(self.spec.training.augmentation.probability) == has(oldSelf.spec.training.augmentation.probability) ?
+            !has(self.spec.training.augmentation.probability) || self.spec.training.augmentation.probability == oldSelf.spec.training.augmentation.probability
             : !has(self.spec.model.auto) && (has(self.spec.training.augmentation.probability) ? self.spec.training.augmentation.probability
             == 0.2 : oldSelf.spec.training.augmentation.probability == 0.2)) && (has(self.spec.training.augmentation.rotation)
             == has(oldSelf.spec.training.augmentation.rotation) ? !has(self.spec.training.augmentation.rotation) || self.spec.training.augmentation.rotation

@@ -57,12 +57,13 @@ def test_each_window_has_the_features_of_a_model_with_only_that_window():
     np.testing.assert_allclose(features_of(plan_for(site, **SMALL))(ct, pet), expected, atol=1e-4)
 
 
-@pytest.mark.parametrize("is_lps", [False, True])
-def test_a_heat_map_shows_a_frontal_bleeding_at_the_top_in_the_window_of_the_brain(is_lps, tmp_path):
+@pytest.mark.parametrize(("is_lps", "is_upright"), [(False, True), (True, True), (False, False)])
+def test_a_heat_map_shows_a_frontal_bleeding_at_the_top_in_the_window_of_the_brain(is_lps, is_upright, tmp_path):
     from fedward_imaging.classification.heat_maps import heat_map
     from fedward_imaging.classification.pictures import pictures_of_scan
 
-    plan = plan_for(hospital(channels=["ct"]), **SMALL)
+    training = SMALL["training"] | {"uprightSlices": is_upright}
+    plan = plan_for(hospital(channels=["ct"]), model=SMALL["model"], training=training)
     save_slice(tmp_path / "scan", head() + 35 * disc(48, 66, 9), is_lps=is_lps)
     (case,) = find_scans([tmp_path], ["ct"])
     scan = read_images(case, ["ct"])

@@ -90,10 +90,10 @@ def test_a_window_gives_the_crop_and_the_warnings_of_the_whole_scan(tmp_path, ki
             continue
         window, warnings = found
         whole = read_lesion(case, ["image"])
-        assert np.array_equal(crop_of_lesion(window), crop_of_lesion(whole))
+        assert np.array_equal(crop_of_lesion(window, PLAN), crop_of_lesion(whole, PLAN))
         assert pictures_of_scan(window, PLAN).equal(pictures_of_scan(whole, PLAN))
         assert window.findings == whole.findings
-        assert warnings == unlike_training(whole.image, None, PLAN, crop_of_lesion(whole))
+        assert warnings == unlike_training(whole.image, None, PLAN, crop_of_lesion(whole, PLAN))
 
 
 @pytest.mark.parametrize(
@@ -119,7 +119,7 @@ def test_a_ct_gets_a_warning_only_for_damage_that_reaches_the_crop(tmp_path, par
     case = case_of(scan, mask, tmp_path)
 
     whole = read_lesion(case, ["image"])
-    warnings = unlike_training(whole.image, None, PLAN, crop_of_lesion(whole))
+    warnings = unlike_training(whole.image, None, PLAN, crop_of_lesion(whole, PLAN))
 
     assert all(words in warning.message for words, warning in zip(expected, warnings, strict=True))
     found = read_window(case, PLAN)

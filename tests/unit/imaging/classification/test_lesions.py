@@ -92,7 +92,7 @@ def test_a_redrawn_mask_gives_new_features_and_counts_as_a_changed_label(tmp_pat
 
     def check():
         folder = open_dataset(site, Selection.for_job(PLAN, is_external=True)).table
-        return store.check(folder, folder.cases[0], ["image"], lambda scan: crop_of_lesion(scan).ravel())
+        return store.check(folder, folder.cases[0], ["image"], lambda scan: crop_of_lesion(scan, PLAN).ravel())
 
     before = check()
     write_site(site, {"a": (None, mask[::-1])})
