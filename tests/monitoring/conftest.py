@@ -142,7 +142,7 @@ class History:
         trainer.show_progress(progress)
         trainer.show_evaluation(pb.Evaluation(metrics={"dice": pb.MeanMetric(sum=8, count=10)}))
         trainer.released.inc(2)
-        hospital.gateway.filter_seconds.observe(0.2)
+        hospital.gateway.filter_seconds.observe(0.25)
         self.classifier.start().train(*auc(0.7, 0.7, 0.7))  # the untrained model, which is never the best
         self.classifier.train(*auc(0.2, 0.3, 0.7))
         with trainer.attending():

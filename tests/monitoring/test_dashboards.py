@@ -267,7 +267,7 @@ def test_the_durations_of_rounds_are_exact(history, name, moment):
 
 
 def test_the_duration_of_a_gateways_filters_is_exact(history):
-    assert history.open("site", "training")["Filter duration"] == 0.2
+    assert history.open("site", "training")["Filter duration"] == 0.25
 
 
 @pytest.mark.parametrize("moment", ["ended", "long ended"])
