@@ -46,7 +46,7 @@ def test_a_failing_program_gets_fresh_pods_and_a_repaired_site_joins_the_same_at
     assert (jobs(hospital, north), federation.get("brain")["status"]["attempt"]) == ([f"{name}-1"], 1)
 
 
-def test_a_trainer_waits_in_the_hospitals_queue_and_has_as_many_gpus_as_the_policy_allows(federation):
+def test_a_trainer_waits_in_the_hospitals_queue_and_has_one_gpu_for_a_built_in_task(federation):
     only_trainers = {
         "trainerLabels": {"cost": "research"},
         "trainerAnnotations": {"karpenter.sh/do-not-disrupt": "true"},
@@ -66,5 +66,5 @@ def test_a_trainer_waits_in_the_hospitals_queue_and_has_as_many_gpus_as_the_poli
         hospital.patch(path, {"spec": {"suspend": is_suspended}})
         federation.wait_for_site(state=state)
     pod = the_pod(hospital, north, "trainer")
-    assert pod["spec"]["containers"][0]["resources"]["limits"]["nvidia.com/gpu"] == "2"
+    assert pod["spec"]["containers"][0]["resources"]["limits"]["nvidia.com/gpu"] == "1"
     assert only_trainers["trainerAnnotations"].items() <= pod["metadata"]["annotations"].items()

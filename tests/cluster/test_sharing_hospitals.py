@@ -79,7 +79,7 @@ def test_a_site_of_the_previous_release_approves_queues_suspends_and_completes_j
     federation.approve("first", north)
     federation.wait_for_site("first", state="Training")
     (trainer,) = the_pod(federation.hospital, north, "trainer")["spec"]["containers"]
-    assert trainer["resources"]["limits"]["nvidia.com/gpu"] == "2"
+    assert trainer["resources"]["limits"]["nvidia.com/gpu"] == "1"
     federation.approve("second", north)
     federation.wait_for_site("second", reason="WaitingForTurn")
     federation.wait_for("second", "Running", "True", "WaitingForTurn")

@@ -240,7 +240,7 @@ def _job_request(found: Manifest) -> Request:
         "job": f"{spec.job.namespace}/{spec.job.name}",
         "dataset": spec.dataset,
         "image": spec.image or "the site's own",
-        "gpus": spec.resources.gpu.count if spec.resources.gpu else 0,
+        "gpus": spec.gpus,
         "memory": spec.resources.memory,
         "plan": spec.plan_digest,
         "digest": digest,

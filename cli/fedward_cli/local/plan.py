@@ -31,7 +31,6 @@ from fedward_cli.tasks import shown_normalization, unused_fields
 from fedward_cli.terminal.plan_screen import plan_screen
 from fedward_operator.api import migrations
 from fedward_operator.api.job import FederatedJobSpec
-from fedward_operator.api.unused_gpus import unused_gpus_warning
 from fedward_operator.hub.masking import Unmasked
 from fedward_operator.hub.planning import evaluation_of
 from fedward_protocol.findings import Finding
@@ -221,8 +220,6 @@ def notes(job: JobFile) -> list[str]:
     found = [line for document in job.documents for line in migrations.warnings(document)]
     found += _scores_left_out(spec)
     found += file_notes(job)
-    if unused := unused_gpus_warning(spec):
-        found.append(unused)
     for path in fields_ignored_by_bundles(spec.sections, only_given=True) if spec.model.bundle else ():
         found.append(f"spec.{path} has no effect; the bundle's configuration decides")
     if spec.model.script and spec.training.differential_privacy:

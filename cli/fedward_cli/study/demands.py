@@ -14,7 +14,8 @@ from fedward_operator.site.placement import node_selector_of, priority_class_of
 
 def resources(subject: Subject) -> str:
     """Describe the hardware, traffic and time that the job takes."""
-    plan, requested, policy = subject.plan, subject.resources, subject.policy
+    plan, policy = subject.plan, subject.policy
+    requested = subject.resources.to_reserve(has_script=plan.model.script is not None)
     gpus = requested.gpu.count if requested.gpu else 0
     parts = [f"{gpus or 'no'} GPU{'s' if gpus > 1 else ''}"]
     if requested.gpu and requested.gpu.most > gpus:

@@ -190,12 +190,12 @@ def _first_model(spec: FederatedJobSpec, settings: HubSettings) -> tuple[list[Ma
 def gpus_at(spec: FederatedJobSpec, offer: FederatedSiteStatus) -> int | None:
     """Return how many GPUs to request at a site: as many as it offers, within the job's minimum and `upTo`.
 
-    The result is None for a job without `resources.gpu.upTo`.
+    The result is None for a job without `resources.gpu`.
     """
-    gpu = spec.resources.gpu
-    if gpu is None or gpu.up_to is None:
+    gpu = spec.resources.to_reserve(has_script=spec.model.script is not None).gpu
+    if gpu is None:
         return None
-    return max(gpu.count, min(offer.gpus, gpu.up_to))
+    return max(gpu.count, min(offer.gpus, gpu.most))
 
 
 def site_job(
@@ -211,7 +211,7 @@ def site_job(
     gpus: int | None = None,
     unmasked: str = "",
 ) -> Manifest:
-    """Return the SiteJob of one site; `plan` is its text and digest, and `gpus` its share of `resources.gpu.upTo`."""
+    """Return the SiteJob of one site; `plan` is its text and digest, and `gpus` the result of `gpus_at`."""
     text, digest = plan
     document: SiteJobSpecDict = {
         "job": {"namespace": owner.namespace, "name": owner.name, "uid": owner.uid},
@@ -230,8 +230,10 @@ def site_job(
         "podTemplate": spec.pod_template.as_stored(),
         "backoffLimit": spec.backoff_limit,
     }
-    if (gpu := document["resources"].get("gpu")) and gpu.pop("upTo", None) and gpus is not None:
-        gpu["count"] = gpus
+    if gpu := document["resources"].get("gpu"):
+        gpu.pop("upTo", None)
+        if gpus is not None:
+            gpu["count"] = gpus
     if spec.image is not None:
         document["image"] = spec.image
     initial = spec.model.initial

@@ -27,7 +27,6 @@ from fedward_operator.api.typed_dicts import (
     ModelInStatusDict,
     SiteInJobDict,
 )
-from fedward_operator.api.unused_gpus import unused_gpus_warning
 from fedward_operator.conditions import ConditionState, find
 from fedward_operator.hub import cautions
 from fedward_operator.hub.defaults import assumed_direction
@@ -378,8 +377,6 @@ def _findings(
     else:
         yield ConditionState("Admitted", False, why.reason if why else reasons.UNPLANNED, why.message if why else "")
     message = _explain(seen, why or standing.waits_for) + _note_on_score(seen)
-    if warning := unused_gpus_warning(seen.spec):
-        message += f"; warning: {warning}"
     yield ConditionState("Running", stage is Stage.RUNNING and why is None, _state(seen, decision, standing), message)
     yield _quorum(seen, stage, sites)
     yield _degraded(stage, why if stage is Stage.RUNNING else seen.refused, sites, cpu_problem(seen))

@@ -293,7 +293,7 @@ def _check_shared_noise(plan: Plan, privacy: Privacy) -> Iterator[Rejected]:
 
 
 def _check_resources(job: SiteJobSpec, policy: SitePolicySpec) -> Iterator[Rejected]:
-    gpus = _requested_gpus(job)
+    gpus = job.gpus
     if gpus and policy.gpus is None and not policy.cpu_fallback:
         yield Rejected(reasons.GPU_NOT_ALLOCATED, "the site allocates no GPUs")
     if policy.gpus is not None and gpus > policy.gpus.count:
@@ -302,10 +302,6 @@ def _check_resources(job: SiteJobSpec, policy: SitePolicySpec) -> Iterator[Rejec
     for name, request, limit in _quantities(job, policy):
         if request and limit and parse_quantity(request) > parse_quantity(limit):
             yield Rejected(reasons.LIMIT_EXCEEDED, f"the job requests {request} of {name}, but the limit is {limit}")
-
-
-def _requested_gpus(job: SiteJobSpec) -> int:
-    return job.resources.gpu.count if job.resources.gpu else 0
 
 
 def _check_tolerations(job: SiteJobSpec, policy: SitePolicySpec) -> Iterator[Rejected]:
@@ -356,7 +352,7 @@ def _build_admitted(job: SiteJobSpec, policy: SitePolicySpec, installed_image: s
         node_selector=node_selector_of(policy, pod.node_selector),
         tolerations=tolerations_of(policy, pod.tolerations),
     )
-    gpus = _requested_gpus(job)
+    gpus = job.gpus
     if policy.gpus is None or gpus == 0:
         return admitted
     return replace(admitted, gpus={gpu_resource(policy.gpus): gpus}, runtime_class_name=policy.gpus.runtime_class_name)

@@ -156,7 +156,7 @@ spec:
                         maxLength: 309
                       count:
                         type: integer
-                        description: Number of GPUs; the site's policy selects their kind
+                        description: Number of GPUs; only a model.script gets more than one
                         default: 1
                         minimum: 0
                         maximum: 16

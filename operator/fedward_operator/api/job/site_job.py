@@ -11,7 +11,7 @@ from fedward_operator.api import migrations
 from fedward_operator.api.common import CamelCase, Conditions, Resource, Sentence, Sha256, Timestamp
 from fedward_operator.api.job.trainers import Image, PodTemplate, Resources
 from fedward_protocol.job_token import Approval
-from fedward_protocol.plan import Name
+from fedward_protocol.plan import Name, Plan
 
 LONGEST_PLAN = 1_200_000
 """The most characters in a plan, so that the whole SiteJob stays below etcd's limit of 1.5 MiB."""
@@ -57,6 +57,16 @@ class SiteJobSpec(Resource):
         description="Preferences for the trainer's pod; the site's policy takes precedence",
     )
     backoff_limit: int = Field(3, ge=0, le=100, description="Restarts of the trainer before it counts as failed")
+
+    @property
+    def gpus(self) -> int:
+        """The number of GPUs that the trainer reserves. A SiteJob of 0.13 may request more than its task can use."""
+        try:
+            has_script = Plan.parse(self.plan.encode()).model.script is not None
+        except ValueError:
+            has_script = True  # a newer plan may have a use for all of them
+        gpu = self.resources.to_reserve(has_script=has_script).gpu
+        return gpu.count if gpu else 0
 
 
 class Requeued(Resource):

@@ -21,7 +21,7 @@ UP_TO_TOO_LOW = "upTo is below count, which is the fewest GPUs that a trainer ne
 class Gpu(migrations.GpuFields):
     """GPUs of one trainer."""
 
-    count: int = Field(1, ge=0, le=16, description="Number of GPUs; the site's policy selects their kind")
+    count: int = Field(1, ge=0, le=16, description="Number of GPUs; only a model.script gets more than one")
     up_to: int | None = Field(
         None,
         ge=1,
@@ -47,6 +47,13 @@ class Resources(Resource):
     gpu: Gpu | None = Field(None, description="GPUs")
     cpu: Quantity | None = Field(None, description="CPU cores")
     memory: Quantity | None = Field(None, description="Memory")
+
+    def to_reserve(self, *, has_script: bool) -> Resources:
+        """Return the resources that a trainer reserves. A built-in task or a bundle uses only one GPU."""
+        if self.gpu is None or has_script:
+            return self
+        one = self.gpu.model_copy(update={"count": min(self.gpu.count, 1), "up_to": self.gpu.up_to and 1})
+        return self.model_copy(update={"gpu": one})
 
 
 class Toleration(Resource):

@@ -4,14 +4,16 @@ from copy import deepcopy
 
 import pytest
 from tests.unit.cli.privacy.review_subjects import subject
-from tests.unit.operator.site.conftest import policy, resource, site_job
+from tests.unit.operator.site.conftest import plan_for, policy, resource, site_job
 
 from fedward_cli.study.pages import as_text
 from fedward_cli.study.review import review
 from fedward_cli.study.subject import of_site_job
 from fedward_operator.api.job import SiteJobSpec
+from fedward_protocol.plan import Model, Script
 
 SCHEMA = SiteJobSpec.model_json_schema()
+PROGRAM = plan_for(model=Model(script=Script(files={"train.py": "pass"})))
 NO_DEMANDS = {"job", "site", "federation", "attempt", "suspend", "aggregator", "plan", "planDigest", "dataset"}
 WITHOUT_EFFECT = {"resources.gpu.resource"}
 BASE = {"resources": {"gpu": {"count": 1}}, "podTemplate": {"tolerations": [{"key": "pool"}]}}
@@ -44,8 +46,8 @@ def fields_of(schema, path=""):
         yield from fields_of(part, f"{path}.{name}".lstrip("."))
 
 
-def facts(fields):
-    return review(of_site_job(resource("brain", site_job(**fields)), lambda *_: '{"items": []}')).facts
+def facts(fields, plan=PROGRAM):
+    return review(of_site_job(resource("brain", site_job(plan, **fields)), lambda *_: '{"items": []}')).facts
 
 
 @pytest.mark.parametrize("field", list(fields_of(SCHEMA)))
@@ -57,6 +59,11 @@ def test_every_field_of_the_request_changes_the_review(field):
     section[name] = OTHER_VALUES[field]
 
     assert facts(changed) != facts(BASE)
+
+
+def test_the_review_of_a_built_in_task_names_the_one_gpu_that_it_reserves():
+    requested = {"resources": {"gpu": {"count": 2, "upTo": 4}}}
+    assert dict(facts(requested, plan_for()))["Resources"] == dict(facts(BASE, plan_for()))["Resources"]
 
 
 @pytest.mark.parametrize(("allowed", "is_ignored"), [(None, True), ([], True), (["urgent"], False)])

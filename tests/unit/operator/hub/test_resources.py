@@ -162,6 +162,20 @@ def test_a_site_gets_as_many_gpus_as_it_offers_within_the_jobs_range(offered, gp
     assert resources.gpus_at(wanted, FederatedSiteStatus(gpus=offered)) == gpus
 
 
+@pytest.mark.parametrize("model", [{"network": {"name": "UNet"}}, {"bundle": {"configMap": "bundle"}}])
+@pytest.mark.parametrize(
+    ("gpu", "offered", "gpus"),
+    [({"count": 4}, 4, 1), ({"count": 2, "upTo": 4}, 4, 1), ({"count": 0, "upTo": 4}, 4, 1), ({"count": 0}, 4, 0)],
+)
+def test_a_job_without_a_script_requests_at_most_one_gpu(model, gpu, offered, gpus):
+    wanted = spec(model=model, resources={"gpu": gpu})
+    count = resources.gpus_at(wanted, FederatedSiteStatus(gpus=offered))
+
+    part = resources.site_job(OWNER, wanted, "north", ("{}", "d" * 64), SETTINGS, attempt=1, suspend=False, gpus=count)
+
+    assert part["spec"]["resources"]["gpu"] == {"count": gpus}
+
+
 def test_only_a_deadline_that_the_user_has_set_ends_a_test_that_advances():
     def arguments(**rounds):
         job = resources.aggregator_job(OWNER, spec(rounds={"count": 1, **rounds}), 1, SETTINGS)

@@ -122,20 +122,6 @@ def test_a_direction_that_contradicts_the_metric_has_a_warning(direction, warns)
     assert ("set evaluation.direction to minimize" in str(status["conditions"])) == warns
 
 
-@pytest.mark.parametrize(
-    ("changes", "remedy"),
-    [
-        ({"resources": {"gpu": {"count": 4}}}, "set resources.gpu.count to 1"),
-        ({"resources": {"gpu": {"count": 0, "upTo": 4}}}, "set resources.gpu.upTo to 1"),
-        ({"resources": {"gpu": {"count": 1}}}, None),
-        ({"resources": {"gpu": {"count": 4}}, "model": {"script": {"configMap": "code"}}}, None),
-    ],
-)
-def test_gpus_that_a_job_cannot_use_have_a_warning(changes, remedy):
-    conditions = str(SimulatedJob().started().after(10, **RUNNING, spec=spec(**changes)).status["conditions"])
-    assert remedy in conditions if remedy else "warning" not in conditions
-
-
 def test_a_score_that_is_a_mean_of_aucs_is_explained():
     metric = {"spec": spec(evaluation={"metric": "auc"})}
     for marker in ({}, {"auc_mean_of_sites": 0.7}):

@@ -82,7 +82,7 @@ def test_the_hospital_decides_about_the_priority_of_trainers(requested, rules, g
         ),
         (site_job(image="example.org/mine:1"), policy(), "ImageNotAllowed"),
         (site_job(resources={"gpu": {"count": 1}}), policy(), "GpuNotAllocated"),
-        (site_job(resources={"gpu": {"count": 3}}), policy(gpus={"count": 2}), "TooManyGpus"),
+        (site_job(plan_for(model=PROGRAM), resources={"gpu": {"count": 3}}), policy(gpus={"count": 2}), "TooManyGpus"),
         (site_job(resources={"cpu": "8"}), policy(limits={"cpu": "4000m"}), "LimitExceeded"),
         (site_job(resources={"memory": "1Gi"}), policy(limits={"memory": "1G"}), "LimitExceeded"),
     ],
@@ -230,6 +230,12 @@ def test_the_policys_node_settings_take_precedence_over_the_jobs():
 )
 def test_gpus_are_requested_by_the_device_plugins_resource(gpus, resource):
     assert verdict(site_job(resources={"gpu": {"count": 1}}), policy(gpus=gpus)).gpus == {resource: 1}
+
+
+@pytest.mark.parametrize(("plan", "allocated", "reserved"), [({}, 4, 1), ({}, 1, 1), ({"model": PROGRAM}, 4, 4)])
+def test_only_a_script_reserves_several_gpus(plan, allocated, reserved):
+    job = site_job(plan_for(**plan), resources={"gpu": {"count": 4}})
+    assert verdict(job, policy(gpus={"count": allocated})).gpus == {"nvidia.com/gpu": reserved}
 
 
 def test_a_policy_without_gpus_can_fall_back_to_cpus():

@@ -197,7 +197,7 @@ TWO_GPUS = site_job(resources={"gpu": {"count": 2}})
         ),
         (LOCAL_HEAD, {}, "persistentVolumeClaim", DEFAULT_CLAIM),
         (JOB, {"schedule": ALL_DAY, "stateVolume": {"enabled": False}}, "emptyDir", {}),
-        (TWO_GPUS, {"gpus": {"count": 4}}, "emptyDir", {"FEDWARD_GPUS": "2"}),
+        (TWO_GPUS, {"gpus": {"count": 4}}, "emptyDir", {"FEDWARD_GPUS": "1"}),
         (TWO_GPUS, {"gpus": {"count": 4}, "cpuFallback": True}, "emptyDir", {}),
     ],
 )
