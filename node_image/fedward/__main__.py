@@ -16,13 +16,14 @@ import signal
 import sys
 import traceback
 from bdb import BdbQuit
+from dataclasses import asdict
 from pathlib import Path
 from types import ModuleType
 
 from fedward import working_folder
 from fedward.crash_place import find_place, write_place
 from fedward.exchange import DivergedError
-from fedward.gpu_memory import gpu_out_of_memory, is_gpu_out_of_memory
+from fedward.gpu_memory import find_shortage
 from fedward.job_file import job
 from fedward.job_state import VARIABLE
 from fedward.seeding import seed_generators
@@ -32,7 +33,7 @@ from fedward_protocol.files import is_full
 from fedward_protocol.reasons import Reason, RefusedError
 
 FAILURE = "failure.json"
-"""Written beside the job file: the reason, a sentence for people, and whether starting the program again is useless."""
+"""Written beside the job file: the reason, a sentence for people, whether a restart is useless, and any `Shortage`."""
 
 
 def main(arguments: list[str]) -> None:
@@ -86,12 +87,14 @@ def _prepare_for_job() -> None:
 
 
 def _store_failure(error: Exception) -> None:
+    shortage = find_shortage(error)  # first, because other programs may free the GPU at any moment
     refused = explain(error)
     failure = {
         "reason": refused.reason,
         "detail": refused.detail,
         "final": _is_final(error),
         "refused": isinstance(error, RefusedError),
+        "shortage": asdict(shortage) if shortage else None,
     }
     file = Path(os.environ[VARIABLE]).with_name(FAILURE)
     if not file.exists():  # of several processes, the first one has the cause
@@ -116,8 +119,6 @@ def explain(error: Exception) -> RefusedError:
         return error
     if is_full(error):
         return RefusedError(Reason.STORAGE_FULL, "the training program cannot write; the site's log has the details")
-    if is_gpu_out_of_memory(error):
-        return gpu_out_of_memory()
     if isinstance(error, ModuleNotFoundError):
         detail = f"the program needs the Python package {error.name}, which is not installed in the trainer image"
         return RefusedError(Reason.TRAINING_FAILED, detail)

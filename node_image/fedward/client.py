@@ -21,6 +21,7 @@ from fedward.calls import Call, check_result, record_call
 from fedward.cases import Case, Split, T, by_split
 from fedward.checkpoint_names import check_order
 from fedward.exchange import tensor_settings
+from fedward.gpu_memory import watch_allocations
 from fedward.initial import find_unexchanged, load_initial
 from fedward.job_file import Job, job
 from fedward.models import Arrays, Model, arrays_of, check_first, check_tied, copy_buffers, tied_parameters
@@ -292,6 +293,7 @@ class Federation:
             if "task" not in message:
                 continue  # a request to stop a task that has ended meanwhile
             working_folder.note_differences(self._job)
+            watch_allocations()
             task = Task(self, message["task"])
             yield task
             task._end()

@@ -15,6 +15,7 @@ from typing import Any, Protocol, TypeAlias
 
 from fedward.checkpoints import Checkpoints
 from fedward.exchange import NOT_FINITE, TOO_FEW_CASES, UNCOUNTED, Exchange
+from fedward.gpu_memory import watch_allocations
 from fedward.job_file import Job
 from fedward.models import Arrays, Model, unwrapped
 from fedward.scores import Scores
@@ -153,6 +154,7 @@ class Task:
             amp_scale: the factor on the loss in mixed precision; stays in the hospital.
         """
         self._enter(stage)
+        watch_allocations()
         if self._federation._is_main:
             numbers = {"fraction": float(fraction), "loss": float(loss), "cases": int(cases)}
             if data_wait is not None:

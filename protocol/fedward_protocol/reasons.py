@@ -72,6 +72,7 @@ class Reason(StrEnum):
     # why a job waits
     UPGRADE_NEEDED = "UpgradeNeeded"
     SUM_BLOCKED = "SumBlocked"
+    GPU_BUSY = "GpuBusy"
     # outcomes of a job
     QUORUM_LOST = "QuorumLost"
     MASKS_LOST = "MasksLost"  # only in stored jobs
@@ -139,6 +140,7 @@ _SENTENCES: dict[Reason, str] = {
     Reason.TRAINING_FAILED: "local training failed",
     Reason.UPGRADE_NEEDED: "secure aggregation waits for sites that run an earlier release",
     Reason.SUM_BLOCKED: "secure aggregation cannot sum the round at present",
+    Reason.GPU_BUSY: "the trainer waits until other programs free the memory of its GPU",
     Reason.QUORUM_LOST: "too few sites are left to reach the quorum",
     Reason.MASKS_LOST: "too few sites were left to unmask a round",
     Reason.DEADLINE_EXCEEDED: "the job ran longer than activeDeadlineSeconds",

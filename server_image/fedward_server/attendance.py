@@ -94,12 +94,19 @@ class Attendance:
     ) -> AsyncIterator[pb.HubMessage]:
         """Note when a site's preparation advances, and answer with heartbeats. The site counts as away meanwhile."""
         job = self._job
-        async for message in messages:
-            if site in job.state.dismissed_sites or is_superseded(site, issued_at, job.state):
-                return
-            if message.progress.advances:
-                job.connections.of(site).note_advance(job.clock.now())
-            yield pb.HubMessage(heartbeat=pb.Heartbeat())
+        connection = job.connections.of(site)
+        try:
+            async for message in messages:
+                if site in job.state.dismissed_sites or is_superseded(site, issued_at, job.state):
+                    return
+                if message.progress.advances:
+                    connection.note_advance(job.clock.now())
+                if message.HasField("progress"):
+                    connection.note_gpu(message.progress, job.clock.now())
+                yield pb.HubMessage(heartbeat=pb.Heartbeat())
+        finally:
+            if connection.session is None:
+                connection.busy_since = None
 
     async def _instructions(self, session: Session) -> AsyncIterator[pb.HubMessage]:
         """Yield the site's instruction whenever it changes, and heartbeats; end with the session, or after an abort."""
@@ -157,7 +164,11 @@ class Attendance:
     async def _take(self, site: str, message: pb.SiteMessage) -> None:
         match message.WhichOneof("body"):
             case "progress":
-                self._job.connections.take_progress(site, message.progress, self._job.clock.now())
+                connections = self._job.connections
+                busy_before = connections.of(site).busy_since
+                connections.take_progress(site, message.progress, self._job.clock.now())
+                if connections.of(site).busy_since != busy_before:
+                    self._job.changes.notify(site)  # the round may now close at another time
             case "evaluation":
                 check_metrics(message.evaluation.metrics, self._job.plan.evaluation.most_metrics)
                 Summaries.read(message.evaluation.summaries).check(message.evaluation.metrics)

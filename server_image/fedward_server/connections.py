@@ -53,6 +53,15 @@ class Connection:
     """When the site last reported that its preparation or evaluation advances, or else when the wait began."""
     has_advanced: bool = False
     """Whether `advanced_at` is the time of such a report."""
+    busy_since: float | None = None
+    """Since when the site has been waiting for its GPU, whose memory other programs hold."""
+
+    def note_gpu(self, progress: pb.Progress, now: float) -> None:
+        """Record whether the site waits for its GPU."""
+        if not progress.waits_for_gpu:
+            self.busy_since = None
+        elif self.busy_since is None:
+            self.busy_since = now
 
     def note_advance(self, now: float) -> None:
         """Record the site's report that its preparation or evaluation advances."""
@@ -97,6 +106,7 @@ class Connections:
             connection.session.over.set()
         connection.session = Session(site)
         connection.away_since, connection.seen_at, connection.progress = None, now, None
+        connection.busy_since = None
         connection.attaches += 1
         return connection.session
 
@@ -108,6 +118,7 @@ class Connections:
         """Store a site's latest progress report."""
         connection = self._connections[site]
         connection.progress = progress
+        connection.note_gpu(progress, now)
         if progress.advances:
             connection.note_advance(now)
 
@@ -136,6 +147,7 @@ class Connections:
         connection = self._connections[session.site]
         if connection.session is session:
             connection.session, connection.away_since, connection.progress = None, now, None
+            connection.busy_since = None
 
     def expire(self, now: float) -> list[str]:
         """End the sessions of sites that were silent for too long, and return those sites."""
@@ -156,6 +168,16 @@ class Connections:
     def away(self) -> dict[str, float]:
         """Return which sites are not connected, and since when."""
         return {site: each.away_since for site, each in self._connections.items() if each.away_since is not None}
+
+    def unavailable(self, state: JobState) -> dict[str, float]:
+        """Return the sites of `away` and, in a round, those that wait for their GPU, each with since when.
+
+        A quorum then goes on after the grace period, instead of waiting for each round's deadline.
+        """
+        if state.phase is not Phase.TRAINING or state.tested is not None:
+            return self.away()  # the last scores cannot be made up later
+        busy = {site: each.busy_since for site, each in self._connections.items() if each.busy_since is not None}
+        return busy | self.away()
 
 
 class ChangeNotifier:

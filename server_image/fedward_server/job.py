@@ -181,7 +181,7 @@ class Job:
     def _decide(self, state: JobState, now: float) -> Decision:
         return decide(
             state,
-            self.connections.away(),
+            self.connections.unavailable(state),
             now,
             waits_for_repair=self.waits_for_repair,
             advanced=self.connections.extensions(state),

@@ -386,6 +386,7 @@ def _site_status(state: JobState, connections: Connections, name: str) -> pb.Sit
         refusals=connection.refusals,
         evaluated_round=site.evaluated_round if site.metrics else None,
         awaited=state.awaits(name),
+        waits_for_gpu=connection.busy_since is not None,
     )
     if site.cases is not None:
         status.training_cases = site.cases.training

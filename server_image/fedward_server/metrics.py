@@ -165,7 +165,7 @@ def _job_samples(job: WatchedJob) -> Iterator[Sample]:
     if state.phase in (Phase.TRAINING, Phase.AGGREGATING, Phase.EVALUATING):
         yield "round_opened_timestamp_seconds", (), state.opened_at
     if state.phase is Phase.TRAINING and state.awaits_upgrade_since is None:
-        counts_from = round_counts_from(state, job.connections.away(), job.connections.extensions(state))
+        counts_from = round_counts_from(state, job.connections.unavailable(state), job.connections.extensions(state))
         yield "round_deadline_timestamp_seconds", (), counts_from + plan.rounds.deadline_s
     yield "updates_arrived", (), len(state.delivered)
     yield "quorum", (), plan.rounds.quorum

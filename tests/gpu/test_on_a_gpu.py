@@ -16,7 +16,7 @@ from tests.unit.cli import trained_models as models
 from tests.unit.node.trainer import program_agent as agent
 from tests.unit.node.trainer.brats_folders import brats
 
-from fedward.gpu_memory import is_gpu_out_of_memory
+from fedward.gpu_memory import find_shortage
 from fedward_cli.records import read_result
 
 pytestmark = [pytest.mark.gpu, pytest.mark.torch]
@@ -45,7 +45,7 @@ def test_a_full_gpu_is_recognised(cuda):
 
     with pytest.raises(RuntimeError) as raised:
         torch.empty(2**44, dtype=torch.uint8, device="cuda")
-    assert is_gpu_out_of_memory(raised.value), str(raised.value)
+    assert find_shortage(raised.value).total == cuda.mem_get_info()[1], str(raised.value)
 
 
 def test_batches_that_are_copied_ahead_arrive_whole_while_the_device_is_busy(device):

@@ -95,6 +95,7 @@ groups:
         {{ if eq $labels.stage "load" }}loading scans. If the trainer's log warns of the cache, raise stateVolume.size, and otherwise limits.cpu.
         {{- else if eq $labels.stage "evaluate" }}scoring. Raise limits.cpu and limits.memory, or ask the researcher to raise evaluation.every.
         {{- else if eq $labels.stage "wait" }}waiting for the hub and other sites. Ask the researcher to look at the slowest site.
+        {{- else if eq $labels.stage "gpu-busy" }}waiting for the GPU. End the other programs that hold its memory.
         {{- else }}transfers. Raise the policy's bandwidth, or ask the researcher for transport.encoding int8 or more training.localSteps.
         {{- end }}
       runbook_url: docs/reference/alerts.md#fedwardtrainermostlyidle

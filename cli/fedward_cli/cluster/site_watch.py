@@ -58,10 +58,12 @@ def of_site_job(site_job: Manifest) -> Progress:
     """Read the progress from a SiteJob's status."""
     status = status_of_site_job(site_job)
     current, _, rounds = status.get("progress", "0/0").partition("/")
+    running = conditions.find(conditions_of(site_job), "Running") or {}
+    is_busy = running.get("reason") == Reason.GPU_BUSY
     return Progress(
         name=site_job["spec"]["job"]["name"],
         namespace=site_job["metadata"]["namespace"],
-        state=status.get("state", reasons.PENDING),
+        state=Reason.GPU_BUSY.value if is_busy else status.get("state", reasons.PENDING),
         message=status.get("message", ""),
         round=int(current),
         rounds=int(rounds),

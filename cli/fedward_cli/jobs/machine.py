@@ -19,7 +19,7 @@ from typing import Any
 from fedward_autoconfig.segmentation.step_memory import step_memory_gib
 from fedward_imaging.cpu import cores
 from fedward_protocol.plan import Plan
-from fedward_protocol.quantities import GPU_LOCK, GPU_MEMORY_BYTES, read_variable
+from fedward_protocol.quantities import GPU_LOCK, GPU_MEMORY_BYTES, GPU_SITES, read_variable
 
 VISIBLE_GPUS = "CUDA_VISIBLE_DEVICES"
 _DRIVERS = ("/dev/nvidiactl", "/dev/dxg", "/dev/kfd")
@@ -186,6 +186,13 @@ def gpu_variables(plan: Plan, locks: Path | None = None) -> dict[str, dict[str, 
         variables[site][VISIBLE_GPUS] = names
     for site, limit in memory_limits(plan).items():
         variables[site][GPU_MEMORY_BYTES] = str(limit)
+    if plan.model.script:
+        # No limit holds a script to its share, so its trainer has to consider that the other sites fill the GPU.
+        cards = site_cards(plan)
+        nsites = Counter(cards.values())
+        for site, card in cards.items():
+            if nsites[card] > 1:
+                variables[site][GPU_SITES] = str(nsites[card])
     if locks and takes_turns(plan):
         for site, card in site_cards(plan).items():
             variables[site][GPU_LOCK] = str(locks.absolute() / f".gpu-{gpus().index(card)}.lock")

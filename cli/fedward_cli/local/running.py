@@ -466,16 +466,21 @@ class LocalRun:
         return Problem(reason=reason, detail=detail, site=site)
 
     def _observed(self, observation: pb.Observation) -> None:
+        busy_before = self._busy_sites()
         closed = self.history.take(observation)
         if closed:
             self.tensorboard.write(self.history.records, [closed])
-            self._write(Ending("Running"))
+        if closed or self._busy_sites() != busy_before:
+            self._write(Ending("Running"))  # `fedward status` reads it
         self._show()
         for site in self.history.status.sites:
             if site.refusals > self.refusals.get(site.name, 0):
                 refused = re.findall(rf"\brefused\b.*\bsite={site.name}\b.*", self.folder.tail("aggregator", 50))
                 self.view.say(f"the aggregator refused an update of {site.name}: {refused[-1] if refused else ''}")
             self.refusals[site.name] = site.refusals
+
+    def _busy_sites(self) -> list[str]:
+        return [site.name for site in self.history.status.sites if site.waits_for_gpu]
 
     def _show(self) -> None:
         status = self.history.status

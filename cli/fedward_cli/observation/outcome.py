@@ -302,9 +302,10 @@ def _site(name: str, plan: Plan, history: History, model_round: int, ending: End
         measured = [means(validation.metrics)] if validation else []
     refused = sum(record.update.is_refused for record in records if record.update)
     test = next((each for (site, _), each in history.tests.items() if site == name), pb.Evaluation())
+    state = Reason.GPU_BUSY.value if status.waits_for_gpu else status.state
     return SiteResult(
         name=name,
-        state="Finished" if has_finished else status.state,
+        state="Finished" if has_finished else state,
         is_external=plan.is_external(name),
         training_cases=status.training_cases,
         validation_cases=status.validation_cases,

@@ -9,7 +9,7 @@ from typing import Literal
 
 from fedward_cli.records.metrics import shown_overall
 from fedward_protocol.plan import Plan
-from fedward_protocol.reasons import Reason
+from fedward_protocol.reasons import Reason, describe
 from fedward_protocol.scores.presence import may_be_mixed
 from fedward_protocol.text import listed
 from fedward_protocol.wire import federation_pb2 as pb
@@ -128,7 +128,8 @@ def of_status(plan: Plan, status: pb.JobStatus) -> Progress:
             SiteProgress(
                 site.name,
                 _state(site, status.attempt),
-                site.reason,
+                Reason.GPU_BUSY.value if site.waits_for_gpu else site.reason,
+                describe(Reason.GPU_BUSY) if site.waits_for_gpu else "",
                 value=scores.get(site.name),
                 stage=site.progress.stage if site.state == "Training" else "",
                 fraction=site.progress.fraction,
@@ -159,5 +160,7 @@ def _evaluated_round(status: pb.JobStatus | pb.SiteStatus) -> int | None:
 
 
 def _state(site: pb.SiteStatus, attempt: int) -> str:
+    if site.waits_for_gpu:
+        return "Waiting"
     is_starting_again = attempt > 1 and site.state == "Lost" and not site.last_seen
     return "Absent" if is_starting_again else site.state

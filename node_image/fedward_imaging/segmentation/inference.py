@@ -20,7 +20,6 @@ import torch
 from monai.data.utils import compute_importance_map
 from numpy.typing import NDArray
 
-from fedward.gpu_memory import is_gpu_out_of_memory
 from fedward_autoconfig.segmentation.sides import prediction_axes
 from fedward_imaging.boxes import BLOCK_VOXELS, Box, halved_until, intersection, relative, shape_of, whole
 from fedward_imaging.components import main_components
@@ -233,13 +232,11 @@ def _boxes(windows: Windows) -> Iterable[Box]:
 def _stitch_if_it_fits(
     network: torch.nn.Module, image: torch.Tensor, windows: Windows, tile: Box, plan: Plan, device: torch.device
 ) -> torch.Tensor | None:
-    """Return the logits of a tile from its sliding windows, or None if the GPU runs out of memory."""
+    """Return the logits of a tile from its sliding windows, or None if the GPU may have run out of memory."""
     try:
         return _stitch(network, image, windows, tile, plan, device)
-    except RuntimeError as error:
-        if not is_gpu_out_of_memory(error):
-            raise
-    return None
+    except RuntimeError:
+        return None  # an error with another cause comes again when the caller stitches in main memory
 
 
 def _stitch(

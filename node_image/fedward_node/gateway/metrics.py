@@ -75,7 +75,12 @@ class Metrics:
             "reason",
         )
         self.round = gauge("trainer_round", "Round that the trainer works for, or did last", *JOB)
-        self.stage = gauge("trainer_stage", "1 for the stage that the trainer is in", *JOB, "stage")
+        self.stage = gauge(
+            "trainer_stage",
+            "1 for the stage that the trainer is in; gpu-busy is a wait for the GPU's memory",
+            *JOB,
+            "stage",
+        )
         self.stage_seconds = counter(
             "trainer_stage_seconds_total",
             "Time of a connected trainer by stage; load is training's wait for data",
@@ -289,12 +294,13 @@ class JobMetrics:
         if progress.round:  # 0 while the trainer waits
             metrics.round.labels(*key).set(progress.round)
         metrics.stage.remove_by_labels(dict(zip(JOB, key, strict=True)))
-        metrics.stage.labels(*key, self._true_stage(progress.stage)).set(1)
+        stage = "gpu-busy" if progress.waits_for_gpu else progress.stage
+        metrics.stage.labels(*key, self._true_stage(stage)).set(1)
         metrics.progress.labels(*key).set(progress.fraction)
         if math.isfinite(progress.loss):
             metrics.loss.labels(*key).set(progress.loss)
         throughput = egress.throughput(progress.throughput)
-        self._count_time(progress.stage, throughput.data_wait_ratio)
+        self._count_time(stage, throughput.data_wait_ratio)
         if throughput.cases:
             # A restarted trainer counts from 0.
             metrics.cases.labels(*key).inc(

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import itertools
 import logging
+import math
 import os
 import time
 from collections.abc import Awaitable, Callable
@@ -157,6 +158,11 @@ class Agent:
         self._max_samples = 0
         self._has_patient_budget = token.patient_budget is not None
         self._session: Session
+        self._has_session = False
+        self._has_waited_for_gpu = asyncio.Event()
+        self._progress = pb.Progress(stage="wait", loss=math.nan)
+        self._waits_for_gpu = False
+        program.gpu_wait.report = self._note_gpu_wait
 
     async def run(self) -> None:
         """Start the program, connect, and follow the hub's instructions until the job is finished."""
@@ -219,7 +225,9 @@ class Agent:
 
     async def _report_preparation(self) -> None:
         """Report that a long preparation advances, so that the first round or the test waits for this site."""
-        await asyncio.sleep(self._absence_s)
+        with contextlib.suppress(TimeoutError):
+            # A wait for the GPU is reported at once.
+            await asyncio.wait_for(self._has_waited_for_gpu.wait(), self._absence_s)
         self._activity.begin("preparation")
         self._session = self._open_session(Cases(0, 0, 0), is_preparing=True)
         self._report(0, "wait")
@@ -256,6 +264,7 @@ class Agent:
             packs=True,
             is_preparing=is_preparing,
         )
+        self._has_session = True
         return Session(self._gateway, hello, self._measurements, self._backoff, self._activity.advances)
 
     def _measurements(self, stage: str) -> pb.Throughput:
@@ -541,7 +550,20 @@ class Agent:
 
     def _report(self, round_number: int, stage: str, fraction: float = 0.0, loss: float = float("nan")) -> None:
         self._activity.note()
-        self._session.report(pb.Progress(round=round_number, stage=stage, fraction=fraction, loss=loss))
+        self._progress = pb.Progress(round=round_number, stage=stage, fraction=fraction, loss=loss)
+        self._send_progress()
+
+    def _note_gpu_wait(self, is_waiting: bool) -> None:
+        self._waits_for_gpu = is_waiting
+        self._has_waited_for_gpu.set()
+        if self._has_session:
+            self._send_progress()
+
+    def _send_progress(self) -> None:
+        progress = self._progress
+        if self._waits_for_gpu:
+            progress = pb.Progress(round=progress.round, stage="wait", loss=math.nan, waits_for_gpu=True)
+        self._session.report(progress)
 
     async def _retry(self, attempt: Callable[[bytes], Awaitable[T]]) -> T:
         """Call the function `attempt` with the current job token until it succeeds, or a retry would not help."""

@@ -12,6 +12,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
+from fedward_node.trainer.busy_gpu import GpuWait
 from fedward_protocol.quantities import GPUS, read_variable
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -25,8 +26,8 @@ _MAX_PROBLEM_LENGTH = 1000
 _log = logging.getLogger(__name__)
 
 
-async def require_allocated_gpus() -> None:
-    """Run a convolution on each allocated GPU; do nothing if none was allocated.
+async def require_allocated_gpus(wait: GpuWait | None = None) -> None:
+    """Run a convolution on each allocated GPU, as soon as it has room for that; do nothing if none was allocated.
 
     Raises:
         RefusedError: GPU_UNUSABLE.
@@ -36,12 +37,26 @@ async def require_allocated_gpus() -> None:
     if find_spec("torch") is None:
         _log.warning("the GPUs are not checked, because the image has no PyTorch")
         return
-    report = await examine_gpus()
+    report = await _examine_when_free(wait or GpuWait())
     if not report["usable"]:
         versions = f"driver {report['driver'] or 'not found'}, image with CUDA {report['cuda'] or 'missing'}"
         remedy = "check the policy's gpus.runtimeClassName, update the driver, or use an image built for this GPU"
         raise RefusedError(Reason.GPU_UNUSABLE, f"{report['problem']} ({versions}); {remedy}")
     _log.info("the GPUs work: %s", json.dumps(report))
+
+
+async def _examine_when_free(wait: GpuWait) -> dict[str, Any]:
+    """Return the report of a check that has passed, or whose failure a full GPU does not explain."""
+    had_room = False
+    while True:
+        report = await examine_gpus()
+        if report["usable"]:
+            return report
+        was_full = await wait.after_check(_allocated())
+        # One failure proves nothing, because another program may have ended just before the measurement.
+        if was_full is None or (had_room and not was_full):
+            return report
+        had_room = not was_full
 
 
 def print_gpus() -> int:

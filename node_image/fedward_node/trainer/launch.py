@@ -13,10 +13,12 @@ import sys
 import tempfile
 from collections.abc import Mapping
 from pathlib import Path
+from typing import Any
 
 from fedward import forkserver
 from fedward.__main__ import FAILURE
 from fedward.crash_place import read_place
+from fedward.gpu_memory import Shortage
 from fedward.job_file import Job
 from fedward.job_state import VARIABLE
 from fedward_protocol.crashes import CrashedError
@@ -80,13 +82,21 @@ class EndedError(Exception):
         detail = f"the program ended with exit code {code}" if code else "the program ended without task.submit()"
         if code < 0:
             detail = f"the program was killed by {signal.Signals(-code).name}; out of memory is the usual cause"
-        found = {"reason": Reason.TRAINING_FAILED, "detail": detail, "final": False}
+        found: dict[str, Any] = {"reason": Reason.TRAINING_FAILED, "detail": detail, "final": False}
         with contextlib.suppress(OSError, ValueError):
             found = json.loads((folder / FAILURE).read_text())
         self.refused = RefusedError(Reason(str(found["reason"])), str(found["detail"]))
         if self.refused.reason is Reason.TRAINING_FAILED and (place := read_place(folder)):
             self.refused = CrashedError(self.refused.detail, place)
         self.is_final = bool(found["final"])
+        self.shortage = Shortage(**found["shortage"]) if found.get("shortage") else None
+        if self.shortage and self.shortage.total:
+            available, total = (
+                f"{nbytes / 2**30:.1f} GiB" for nbytes in (self.shortage.available, self.shortage.total)
+            )
+            cause = f"the program failed with {available} of the GPU's {total}: {self.refused.detail}"
+            self.refused = RefusedError(Reason.GPU_OUT_OF_MEMORY, cause)
+            self.is_final = False
         self.is_crash = not (self.is_final or found.get("refused")) and self.refused.reason is Reason.TRAINING_FAILED
         super().__init__(str(self.refused))
 

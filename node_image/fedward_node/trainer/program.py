@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import itertools
 import json
 import logging
 import math
@@ -23,6 +22,7 @@ from typing import Any, TypeVar
 from fedward.job_file import Job
 from fedward.scores import CaseScores
 from fedward.sockets import socket_root
+from fedward_node.trainer.busy_gpu import GpuWait
 from fedward_node.trainer.gpu import require_allocated_gpus
 from fedward_node.trainer.launch import EndedError, command, program_environment
 from fedward_node.trainer.watchdog import Watchdog, least_silence_s
@@ -170,6 +170,9 @@ class ProgramProcess:
         watchdog: decides when the program hangs.
         min_cases: the `minCases` of the hospital's policy.
         label_findings: the file for the check of labels; None for no check.
+
+    Attributes:
+        gpu_wait: waits while other programs hold the GPU's memory.
     """
 
     def __init__(
@@ -207,6 +210,8 @@ class ProgramProcess:
         self._messages: asyncio.Queue[dict[str, Any]]
         self._connected: list[dict[str, Any]]
         self._number = 0
+        self._is_fresh = True
+        self.gpu_wait = GpuWait()
 
     @property
     def folders(self) -> Sequence[Path]:
@@ -220,7 +225,7 @@ class ProgramProcess:
 
     def another(self, plan: Plan, state: Path) -> ProgramProcess:
         """Return a new `ProgramProcess` for the same site and data, with another plan and state folder."""
-        return ProgramProcess(
+        other = ProgramProcess(
             plan,
             self._job.site,
             self._job.folders,
@@ -228,10 +233,12 @@ class ProgramProcess:
             processes=self._processes,
             has_fresh_pods=self._has_fresh_pods,
         )
+        other.gpu_wait = self.gpu_wait
+        return other
 
     async def start(self) -> Cases:
         """Start the program and wait until it has connected."""
-        await require_allocated_gpus()
+        await require_allocated_gpus(self.gpu_wait)
         return await self._until_final(self._start)
 
     async def run(self, task: Task, report: Callable[[Progress], None]) -> Result:
@@ -258,23 +265,29 @@ class ProgramProcess:
     async def _until_final(self, attempt: Callable[[], Awaitable[T]]) -> T:
         """Await `attempt()` and return its result, calling it again each time that the training program crashes.
 
+        If other programs hold the GPU's memory, it waits for them, and the failure does not count as a crash.
+
         Raises:
             RefusedError: the program has failed in a way that a restart cannot cure, or the program has crashed
                 `MOST_CRASHES` times.
             FreshPodError: the program keeps crashing, and the operator can replace the pod.
         """
-        for crashes in itertools.count(1):
+        crashes = 0
+        while True:
             try:
                 return await attempt()
             except EndedError as ended:
                 await self._clean_up()
+                shortage = ended.shortage
+                if shortage and await self.gpu_wait.after_failure(shortage, self._plan, is_fresh=self._is_fresh):
+                    continue
+                crashes += 1
                 is_last_try = crashes == MOST_CRASHES
                 if is_last_try and ended.is_crash and self._has_fresh_pods:
                     raise FreshPodError(ended.refused.detail) from ended
                 if is_last_try or ended.is_final:
                     raise ended.refused from ended
                 _log.warning("the training program failed and is started again: %s", ended.refused.detail)
-        raise AssertionError("unreachable")
 
     async def _start(self) -> Cases:
         """Start the program unless it runs, and wait until all its processes have connected."""
@@ -298,6 +311,7 @@ class ProgramProcess:
         self._messages = asyncio.Queue()
         self._connections = {}
         self._connected = []
+        self._is_fresh = True
         self._server = await asyncio.start_unix_server(self._receive, address, limit=_MAX_MESSAGE_BYTES)
         self._process = await asyncio.create_subprocess_exec(
             *arguments,
@@ -324,6 +338,8 @@ class ProgramProcess:
             await asyncio.create_task(self._stop_task())
             raise
         self._watchdog.complete()
+        self._is_fresh = False
+        self.gpu_wait.note_result()
         return _read_result(submitted, scores_file)
 
     async def _wait_for_result(self, kind: Hashable, report: Callable[[Progress], None]) -> dict[str, Any]:

@@ -36,6 +36,7 @@ class JobProgress(Resource):
     rounds: int = Field(ge=0, le=10**9, description="Total rounds")
     time: Timestamp = Field(description="When the hub wrote this")
     expected_end: Timestamp | None = Field(None, description="When the job will probably end")
+    waits_for_gpu: bool = Field(False, description="Other programs hold the memory of this site's GPU")
 
 
 class Turn(Resource):

@@ -26,16 +26,18 @@ def standing_with_progress(seen: Observed, stage: Stage) -> Standing:
         return Standing()
     standing = standing_of(seen)
     current = _current_progress(seen, standing)
+    busy = {site.name for site in seen.progress.sites if site.waits_for_gpu} if seen.progress else set()
     turns = dict(standing.turns)
     timers_s = [] if standing.again_s is None else [standing.again_s]
     for site, part in seen.site_jobs.items():
         if site not in turns or not part.admitted or site in seen.revoked:
             continue
         sent = part.turn.progress if part.turn else None
-        if current is not None and _is_news(current, sent):
+        own = current and current.model_copy(update={"waits_for_gpu": site in busy})
+        if own is not None and _is_news(own, sent):
             sent_at = conditions.read_time(sent.time) if sent else None
             if sent_at is None or seen.now >= sent_at + _PAUSE:
-                sent = current
+                sent = own
             else:
                 timers_s.append((sent_at + _PAUSE - seen.now).total_seconds())
         turns[site] = turns[site].model_copy(update={"progress": sent})
@@ -77,6 +79,6 @@ def _remaining_s(seen: Observed) -> float | None:
 
 
 def _is_news(current: JobProgress, sent: JobProgress | None) -> bool:
-    """Return whether the round has changed, or the end has become known or unknown."""
-    before = (sent.round, sent.expected_end is not None) if sent else (0, False)
-    return (current.round, current.expected_end is not None) != before
+    """Return whether the round or the wait for the GPU has changed, or the end has become known or unknown."""
+    before = (sent.round, sent.expected_end is not None, sent.waits_for_gpu) if sent else (0, False, False)
+    return (current.round, current.expected_end is not None, current.waits_for_gpu) != before

@@ -355,6 +355,13 @@ def _site_state(
         state = before["state"]
     if stage in (Stage.RUNNING, Stage.WAITING) and not seen.connected.get(name) and state not in TAKES_PART:
         state, reason, message = "Offline", reasons.SITE_OFFLINE, "the site is not sending heartbeats"
+    elif stage is Stage.RUNNING and progress and progress.waits_for_gpu and state not in ("Refused", "Failed"):
+        # A trainer that has started again counts as lost until its GPU has room.
+        state = reasons.WAITING if state == "Lost" else state
+        reason, message = Reason.GPU_BUSY.value, describe(Reason.GPU_BUSY)
+    elif site_job is not None and site_job.reason == Reason.GPU_BUSY:
+        # The hospital only repeats what the hub has sent it, and lags behind.
+        reason, message = "" if reason == Reason.GPU_BUSY else reason, ""
     return state, reason, message
 
 
@@ -456,4 +463,6 @@ def _describe_site(site: SiteInJobDict) -> str:
 
 def _site_problem(site: SiteInJobDict) -> str | None:
     state = site["state"]
+    if site.get("reason") == Reason.GPU_BUSY:
+        return Reason.GPU_BUSY.value
     return None if state in _HEALTHY else str(site.get("reason") or _UNAVAILABLE.get(state, f"Site{state}"))

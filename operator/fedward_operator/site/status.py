@@ -18,12 +18,13 @@ from fedward_operator.site.admission import (
 )
 from fedward_operator.site.decide import WITHOUT_SLOT, ObservedSiteJob, SiteJobDecision, SiteJobStage
 from fedward_protocol.job_token import Approval
+from fedward_protocol.reasons import Reason, describe
 
 
 def build_status(
     seen: ObservedSiteJob, decision: SiteJobDecision, approval_digest: str, approval: Approval | None
 ) -> SiteJobStatusDict:
-    before, reason, state = seen.status, decision.reason, _state(seen, decision)
+    before, reason, state = seen.status, _reason(seen, decision), _state(seen, decision)
     of_attempt = before if before.get("attempt") == seen.spec.attempt else {}
     started = of_attempt.get("startedAt")
     if decision.stage is SiteJobStage.RUNNING and started is None:
@@ -55,6 +56,14 @@ def build_status(
     }
     status = SiteJobStatus.model_validate({name: value for name, value in document.items() if value is not None})
     return cast(SiteJobStatusDict, status.as_stored())
+
+
+def _reason(seen: ObservedSiteJob, decision: SiteJobDecision) -> Problem | None:
+    """Return why the job does not advance here. A trainer that waits for its GPU runs, so its state is Training."""
+    progress = seen.turn.progress
+    if progress and progress.waits_for_gpu and _state(seen, decision) == reasons.TRAINING:
+        return Problem(Reason.GPU_BUSY.value, describe(Reason.GPU_BUSY))
+    return decision.reason
 
 
 def _describe_progress(state: str, progress: JobProgress | None) -> str:
@@ -102,7 +111,7 @@ def _conditions(seen: ObservedSiteJob, decision: SiteJobDecision) -> Iterator[Co
             yield ConditionState("Admitted", None, reason, message)
         case Admitted():
             yield ConditionState("Admitted", True, reasons.POLICY_ALLOWS)
-    stage, why = decision.stage, decision.reason or Problem(_state(seen, decision), "")
+    stage, why = decision.stage, _reason(seen, decision) or Problem(_state(seen, decision), "")
     yield ConditionState("Running", stage is SiteJobStage.RUNNING and decision.reason is None, why.reason, why.message)
     for final, kind, otherwise in (
         (SiteJobStage.COMPLETED, "Completed", reasons.NOT_FINISHED),

@@ -1511,6 +1511,7 @@ class Progress(_message.Message):
     LOSS_FIELD_NUMBER: _builtins.int
     THROUGHPUT_FIELD_NUMBER: _builtins.int
     ADVANCES_FIELD_NUMBER: _builtins.int
+    WAITS_FOR_GPU_FIELD_NUMBER: _builtins.int
     round: _builtins.int
     stage: _builtins.str
     fraction: _builtins.float
@@ -1519,6 +1520,8 @@ class Progress(_message.Message):
     """of the last step; NaN outside training"""
     advances: _builtins.bool
     """the preparation or the scoring has not stalled; `fraction` may be withheld meanwhile"""
+    waits_for_gpu: _builtins.bool
+    """in the stage wait, which older gateways accept: other programs hold the GPU's memory"""
     @_builtins.property
     def throughput(self) -> Global___Throughput:
         """from the trainer to its gateway, which passes on only what the hospital exports"""
@@ -1532,10 +1535,11 @@ class Progress(_message.Message):
         loss: _builtins.float = ...,
         throughput: Global___Throughput | None = ...,
         advances: _builtins.bool = ...,
+        waits_for_gpu: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["throughput", b"throughput"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["advances", b"advances", "fraction", b"fraction", "loss", b"loss", "round", b"round", "stage", b"stage", "throughput", b"throughput"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["advances", b"advances", "fraction", b"fraction", "loss", b"loss", "round", b"round", "stage", b"stage", "throughput", b"throughput", "waits_for_gpu", b"waits_for_gpu"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3538,6 +3542,7 @@ class SiteStatus(_message.Message):
     CRASH_FIELD_NUMBER: _builtins.int
     UPDATE_VERDICTS_FIELD_NUMBER: _builtins.int
     PATIENTS_FIELD_NUMBER: _builtins.int
+    WAITS_FOR_GPU_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     state: _builtins.str
     """Absent, Attending, Training, Submitted, Lost, Failed"""
@@ -3559,6 +3564,8 @@ class SiteStatus(_message.Message):
     set_aside_cases: _builtins.int
     crash: _builtins.str
     """where its program failed, such as "KeyError in train.py, line 7" """
+    waits_for_gpu: _builtins.bool
+    """as in Progress, but also before the site can take part"""
     @_builtins.property
     def progress(self) -> Global___Progress: ...
     @_builtins.property
@@ -3603,10 +3610,11 @@ class SiteStatus(_message.Message):
         crash: _builtins.str = ...,
         update_verdicts: _abc.Iterable[Global___UpdateVerdict] | None = ...,
         patients: _abc.Mapping[_builtins.str, Global___PatientCounts] | None = ...,
+        waits_for_gpu: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_evaluated_round", b"_evaluated_round", "evaluated_round", b"evaluated_round", "label_check", b"label_check", "progress", b"progress"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_evaluated_round", b"_evaluated_round", "awaited", b"awaited", "bytes_down", b"bytes_down", "bytes_up", b"bytes_up", "crash", b"crash", "evaluated_round", b"evaluated_round", "label_check", b"label_check", "last_seen", b"last_seen", "metrics", b"metrics", "name", b"name", "patients", b"patients", "progress", b"progress", "reason", b"reason", "refusals", b"refusals", "round", b"round", "set_aside_cases", b"set_aside_cases", "skipped_cases", b"skipped_cases", "state", b"state", "training_cases", b"training_cases", "traits", b"traits", "update_verdicts", b"update_verdicts", "validation_cases", b"validation_cases"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_evaluated_round", b"_evaluated_round", "awaited", b"awaited", "bytes_down", b"bytes_down", "bytes_up", b"bytes_up", "crash", b"crash", "evaluated_round", b"evaluated_round", "label_check", b"label_check", "last_seen", b"last_seen", "metrics", b"metrics", "name", b"name", "patients", b"patients", "progress", b"progress", "reason", b"reason", "refusals", b"refusals", "round", b"round", "set_aside_cases", b"set_aside_cases", "skipped_cases", b"skipped_cases", "state", b"state", "training_cases", b"training_cases", "traits", b"traits", "update_verdicts", b"update_verdicts", "validation_cases", b"validation_cases", "waits_for_gpu", b"waits_for_gpu"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__evaluated_round: _TypeAlias = _typing.Literal["evaluated_round"]  # noqa: Y015
     _WhichOneofArgType__evaluated_round: _TypeAlias = _typing.Literal["_evaluated_round", b"_evaluated_round"]  # noqa: Y015

@@ -99,3 +99,28 @@ def test_the_last_scores_wait_a_day_for_a_hospitals_next_window(history, is_firm
     assert (
         decide(state, connections.away(), 2, advanced=connections.extensions(state)).until == usual.until + extension_s
     )
+
+
+def with_busy_gpu_since(seconds):
+    connections = Connections(PLAN.sites, 0)
+    for site in PLAN.sites:
+        connections.connect(site, 0)
+    for now in (seconds, seconds + 2):
+        connections.take_progress("east", pb.Progress(stage="wait", waits_for_gpu=True), now)
+    return connections
+
+
+@pytest.mark.parametrize(
+    ("history", "rounds", "until"),
+    [(TRAINED, {}, 15), (TRAINED, {"quorum": 3}, 100), (TESTED, {"count": 0}, 110)],
+    ids=["a quorum goes on after the grace period", "a round needs the site", "a test has its deadline"],
+)
+def test_how_long_a_site_with_a_busy_gpu_is_awaited(history, rounds, until):
+    state = state_after(history, **rounds)
+    assert decide(state, with_busy_gpu_since(5).unavailable(state), 8) == Wait(until)
+
+
+def test_a_site_whose_gpu_is_free_again_has_the_whole_round():
+    state, connections = state_after(TRAINED), with_busy_gpu_since(5)
+    connections.take_progress("east", pb.Progress(stage="train"), 8)
+    assert decide(state, connections.unavailable(state), 20) == Wait(110)

@@ -84,6 +84,7 @@ RULES: Mapping[str, Rule | Audited] = {
     "Progress.fraction": Rule.BOUNDED,
     "Progress.loss": Rule.DROPPED,
     "Progress.advances": Rule.BOUNDED,
+    "Progress.waits_for_gpu": Rule.BOUNDED,
     "SiteMessage.cases_chunk": Rule.DROPPED,
     "UpdatePart.cases_chunk": Rule.DROPPED,
     "Throughput.cases_per_second": Rule.BOUNDED,

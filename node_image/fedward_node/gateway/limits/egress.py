@@ -70,6 +70,7 @@ def progress(message: pb.Progress, exports: Collection[Export], min_cases: int) 
         fraction = 0.0  # one third would reveal that there are three held-out cases
     leaving = pb.Progress(round=message.round, stage=message.stage, fraction=fraction, loss=math.nan)
     leaving.advances = message.advances
+    leaving.waits_for_gpu = message.waits_for_gpu
     measured = throughput(message.throughput)
     if "casesPerSecond" in exports and measured.HasField("cases_per_second"):
         leaving.throughput.cases_per_second = round(measured.cases_per_second, 3)

@@ -36,7 +36,6 @@ from torch.optim import Optimizer
 from torch.optim.lr_scheduler import LRScheduler, ReduceLROnPlateau
 
 import fedward
-from fedward.gpu_memory import gpu_out_of_memory, is_gpu_out_of_memory
 from fedward.splits import is_external
 from fedward_imaging.training.bundle_parts import as_one, components, engine_keys, network_keys
 from fedward_imaging.training.device import prepare_device
@@ -304,8 +303,6 @@ class Bundle:
         text = type(cause).__name__
         if isinstance(cause, RefusedError):
             return cause
-        if is_gpu_out_of_memory(error):
-            return gpu_out_of_memory()
         if isinstance(cause, FileNotFoundError) and self._missing:
             text = f"put {' and '.join(self._missing)} into the dataset's folder"
         elif not has_data or isinstance(cause, ImportError | NameError):

@@ -1,9 +1,11 @@
 """What `watch`, `doctor` and the list of waiting jobs show, from the statuses that the operators write."""
 
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 import pytest
 from tests.unit.cli.jobs import UNKNOWN, Kubectl, condition, job
+from tests.unit.operator.hub.factories import aggregator, pod
 from tests.unit.operator.site.conftest import NOW, plan_for, resource, site_job
 
 from fedward_cli.cluster.approvals import pending_jobs
@@ -12,19 +14,20 @@ from fedward_cli.cluster.waiting_jobs import describe_waiting_job
 from fedward_cli.cluster.watch import of_job
 from fedward_cli.terminal.view import Lines
 from fedward_operator.api.turn import JobProgress, Turn
-from fedward_operator.conditions import show_time
+from fedward_operator.conditions import find, show_time
 from fedward_operator.diagnosis import diagnose
 from fedward_operator.site.admission import Admitted, Pending
 from fedward_operator.site.decide import ObservedSiteJob, decide
 from fedward_operator.site.status import build_status
+from fedward_protocol.reasons import Reason, describe
 
 UNSIGNED = Pending("ApprovalPending", "someone at the hospital has to approve the job")
 ADMITTED = Admitted(volume=None, image="trainer")
 
 
-def stored(verdict, turn, before=None, **changes):
+def stored(verdict, turn, before=None, trainer=None, pods=(), **changes):
     spec = site_job(plan_for(study={"title": "Gliomas", "contact": "ada@example.org"}), **changes)
-    seen = ObservedSiteJob(spec, 1, before or {}, verdict, True, None, (), None, None, NOW, turn=turn)
+    seen = ObservedSiteJob(spec, 1, before or {}, verdict, True, trainer, pods, None, None, NOW, turn=turn)
     created = show_time(datetime.now(UTC) - timedelta(days=4))
     found = resource("brain-1234", spec, annotations=turn.annotations, creationTimestamp=created)
     return found | {"kind": "SiteJob", "status": build_status(seen, decide(seen), "d" * 64, None)}
@@ -61,6 +64,15 @@ def test_a_failed_trainer_gets_the_retry_command_until_the_job_has_ended(ended):
     command = "kubectl annotate sjob brain-1234 -n fedward fedward.io/retry="
     assert (command in diagnose([found])[0].command) != ended
     assert (command in shown(watched(found))) != ended
+
+
+def test_a_hospital_sees_that_its_trainer_waits_for_the_gpu():
+    turn = Turn(progress=JobProgress(round=7, rounds=30, time=show_time(NOW), waits_for_gpu=True))
+    found = stored(ADMITTED, turn, trainer=aggregator(), pods=(replace(pod(), ready=True),))
+
+    running = find(found["status"]["conditions"], "Running")
+    assert (found["status"]["state"], running["reason"]) == ("Training", "GpuBusy")
+    assert describe(Reason.GPU_BUSY) in shown(watched(found))
 
 
 def test_a_hospital_sees_the_round_and_the_expected_end():

@@ -235,21 +235,23 @@ def test_predict_uses_the_cpu_if_the_card_fails_its_check(tmp_path, monkeypatch,
 
 
 @pytest.mark.torch
-def test_a_prediction_that_exhausts_the_card_is_repeated_on_the_cpu():
+def test_a_prediction_is_repeated_on_the_cpu_after_any_error_of_the_gpu():
     import torch
 
     from fedward_imaging.training.prediction_device import PredictionDevice
 
     warnings = []
     device = PredictionDevice(warnings.append)
-    device.current = torch.device("meta")
+    device.current = torch.device("meta")  # like a GPU after an illegal access, it returns no weights
+    network = torch.nn.Sequential(torch.nn.Linear(2, 2), torch.nn.BatchNorm1d(2)).eval()
+    expected = network(torch.ones(1, 2)).tolist()
 
     def compute():
         if device.current.type != "cpu":
-            raise torch.OutOfMemoryError
-        return "result"
+            raise RuntimeError("FIND was unable to find an engine to execute this computation")
+        return network(torch.ones(1, 2)).tolist()
 
-    assert [device.run(torch.nn.Identity(), compute) for _ in range(2)] == ["result"] * 2
+    assert [device.run(network, compute) for _ in range(2)] == [expected] * 2
     assert len(warnings) == 1
 
 

@@ -123,39 +123,7 @@ def test_a_classifier_is_no_larger_than_the_hub_assumes_for_its_volume():
     assert head + sum(each.numel() for each in network.state_dict().values()) <= most_weights(plan)
 
 
-ASSERTION = 'NVML_SUCCESS == r INTERNAL ASSERT FAILED at "/pytorch/c10/cuda/{}.cpp":1407, please report a bug'
-FULL = [
-    ("OutOfMemoryError", "CUDA out of memory"),
-    ("RuntimeError", ASSERTION.format("CUDACachingAllocator")),
-    ("AcceleratorError", "CUDA error: out of memory\nCUDA kernel errors might be asynchronously reported"),
-    ("RuntimeError", "CUDA error: CUBLAS_STATUS_ALLOC_FAILED when calling `cublasCreate(handle)`"),
-]
-OTHERS = [
-    ("RuntimeError", ASSERTION.format("PeerToPeerAccess")),
-    ("RuntimeError", "DefaultCPUAllocator: can't allocate memory: you tried to allocate 8 bytes"),
-    ("AcceleratorError", "CUDA error: an illegal memory access was encountered"),
-]
-
-
-def error_of(kind, text):
-    import torch
-
-    return getattr(torch, kind, RuntimeError)(text)
-
-
-@pytest.mark.parametrize(("kind", "text"), FULL)
-def test_running_out_of_gpu_memory_has_its_own_reason_and_remedy(kind, text):
-    from fedward.__main__ import explain
-
-    wrapped = RuntimeError("applying transform")  # as MONAI raises it
-    wrapped.__cause__ = error_of(kind, text)
-    for refused in map(explain, (wrapped.__cause__, wrapped)):
-        assert refused.reason == "GpuOutOfMemory"
-        assert "model.auto.memory" in refused.detail
-
-
-@pytest.mark.parametrize(("kind", "text"), FULL + OTHERS)
-def test_inference_tries_again_in_main_memory_only_if_the_gpu_is_full(kind, text):
+def test_inference_tries_again_in_main_memory_after_any_error_of_torch():
     import torch
     from tests.unit.imaging.segmentation.factories import a_plan
     from tests.unit.imaging.segmentation.predicted_masks import predict
@@ -168,11 +136,7 @@ def test_inference_tries_again_in_main_memory_only_if_the_gpu_is_full(kind, text
 
     def fail_once(*_):
         hook.remove()
-        raise error_of(kind, text)
+        raise RuntimeError("GET was unable to find an engine to execute this computation")
 
     hook = network.register_forward_pre_hook(fail_once)
-    if (kind, text) in FULL:
-        assert (predict(network, image, plan) == expected).all()
-    else:
-        with pytest.raises(RuntimeError, match=text[:12]):
-            predict(network, image, plan)
+    assert (predict(network, image, plan) == expected).all()

@@ -15,6 +15,7 @@ from tests.unit.node.factories import FEDERATION, SITE
 
 from fedward_imaging.training.case_files import FOLDER
 from fedward_node.trainer.agent import Assignment, take_part
+from fedward_node.trainer.busy_gpu import GpuWait
 from fedward_node.trainer.program import Cases, Progress, Result
 from fedward_node.trainer.session import SILENCE_S, GatewayClient
 from fedward_protocol.backoff import Backoff
@@ -38,6 +39,7 @@ class AddOne:
         self.may_continue.set()
         self.refusal = None
         self.finished = None
+        self.gpu_wait = GpuWait()
 
     async def start(self):
         if self.refusal is not None:
@@ -666,3 +668,26 @@ async def test_a_site_reports_a_long_preparation_and_then_its_cases(site, hub, s
     assert (progress.advances, progress.fraction) == (True, 0)
     program.may_continue.set()
     assert (await hub.receive("hello")).skipped_cases == 7
+
+
+async def test_a_wait_for_the_gpu_is_reported_at_once_and_with_nothing_else(site, hub, start):
+    class Waiting(AddOne):
+        async def start(self):
+            self.gpu_wait.report(True)
+            await self.may_continue.wait()
+            self.gpu_wait.report(False)
+            return await super().start()
+
+    program = Waiting()
+    program.may_continue.clear()
+    hub.heartbeat_s = 0.01
+    start(site, program)
+    assert (await hub.receive("hello")).is_preparing
+
+    progress = await hub.receive("progress")
+
+    assert {field.name for field, _ in progress.ListFields()} == {"stage", "loss", "advances", "waits_for_gpu"}
+    assert progress.stage == "wait", "a gateway of 0.13 refuses any new stage"
+    assert site.sample("trainer_stage", stage="gpu-busy") == 1
+    program.may_continue.set()
+    assert (await hub.receive("hello")).training_cases == 20

@@ -102,3 +102,26 @@ def test_a_job_with_a_quorum_holds_no_trainer_for_an_external_sites_signature():
 def test_only_a_site_outside_its_hours_counts_as_scheduled():
     closed = site_job("north", state="Waiting", reason="OutsideWindow")
     assert observed(site_jobs=site_jobs(closed, UNSIGNED["east"])).scheduled == {"north"}
+
+
+@pytest.mark.parametrize(("state", "shown"), [("Training", "Training"), ("Absent", "Training"), ("Lost", "Waiting")])
+def test_a_busy_gpu_is_named_at_the_hub_and_to_its_own_hospital_only(state, shown):
+    current = progress(north=state)
+    next(site for site in current.sites if site.name == "north").waits_for_gpu = True
+    facts = {"site_jobs": site_jobs(), "progress": current, **SERVING}
+
+    job = SimulatedJob().started().after(10, **facts)
+    turns = standing_with_progress(observed(**facts), Stage.RUNNING).turns
+
+    named = [(site["name"], site["state"]) for site in job.status["sites"] if site.get("reason") == "GpuBusy"]
+    assert named == [("north", shown)]
+    assert job.condition("Degraded") == ("True", "GpuBusy")
+    assert [site for site, turn in turns.items() if turn.progress.waits_for_gpu] == ["north"]
+
+
+def test_a_hospitals_late_copy_of_a_wait_for_its_gpu_does_not_count():
+    parts = site_jobs(site_job("north", state="Training", reason="GpuBusy"))
+    job = (
+        SimulatedJob().started().after(10, site_jobs=parts, progress=progress("Waiting", 0, north="Absent"), **SERVING)
+    )
+    assert job.condition("Degraded")[0] == "False"
