@@ -111,12 +111,24 @@ static void open_account(void) {
   while (!__sync_bool_compare_and_swap(&own->process, 0, getpid())) own++;
 }
 
+/* A real card gets its memory back when a process ends, even before the parent has collected the exit code. */
+static int is_alive(long process) {
+  char path[32], state = 'Z';
+  if (kill(process, 0)) return 0;
+  snprintf(path, sizeof path, "/proc/%ld/stat", process);
+  FILE *file = fopen(path, "re");
+  if (!file) return 0;
+  int found = fscanf(file, "%*d (%*[^)]) %c", &state);
+  fclose(file);
+  return found != 1 || state != 'Z';
+}
+
 static size_t free_bytes(struct card card) {
   if (!own) open_account();
   if (!own->bytes[card.number]) own->bytes[card.number] = CONTEXT_BYTES;
   long left = card.bytes;
   for (struct account *each = ledger; each->process; each++) {
-    if (kill(each->process, 0) == 0) left -= each->bytes[card.number];
+    if (each == own || is_alive(each->process)) left -= each->bytes[card.number];
   }
   return left > 0 ? left : 0;
 }
