@@ -73,7 +73,9 @@ def find_shortage(error: BaseException) -> Shortage | None:
     if isinstance(error, RefusedError) and error.reason is not Reason.BUNDLE_INVALID:
         return None  # its cause is known, whereas a bundle's refusal wraps any error
     causes = _causes(error)
-    if torch is None or not any(isinstance(cause, RuntimeError) for cause in causes):
+    if torch is None:
+        return Shortage(0) if any(map(_lacks_context, causes)) else None
+    if not any(isinstance(cause, RuntimeError) for cause in causes):
         return None
 
     is_certain = any(isinstance(cause, torch.cuda.OutOfMemoryError) for cause in causes)
@@ -98,6 +100,11 @@ def _torch_with_cuda() -> Any:
     return torch if cuda and cuda.is_initialized() else None
 
 
+def _lacks_context(error: BaseException) -> bool:
+    """Return whether an error has the code with which CUDA finds no room for a process's context."""
+    return isinstance(error, RuntimeError) and getattr(error, "error_code", None) == _CUDA_ERROR_MEMORY_ALLOCATION
+
+
 def _retries(torch: Any) -> int:
     # Unlike `num_ooms`, this also counts on a MIG slice in a container, where torch fails while it writes its error.
     return int(torch.cuda.memory_stats_as_nested_dict().get("num_alloc_retries", 0))
@@ -119,8 +126,7 @@ def _measure(device: int) -> tuple[int, int]:
     try:
         return torch.cuda.mem_get_info(device)
     except RuntimeError as error:
-        # Reading the free memory takes a CUDA context, for which a full GPU has no room.
-        if getattr(error, "error_code", None) != _CUDA_ERROR_MEMORY_ALLOCATION:
+        if not _lacks_context(error):  # even reading the free memory takes one
             raise
     return 0, total
 

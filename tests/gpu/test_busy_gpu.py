@@ -20,6 +20,8 @@ GIB = 2**30
 NEIGHBOUR = """
 import sys, torch
 
+print("ready", flush=True)
+sys.stdin.readline()
 held, left, size = [], int(sys.argv[1]), 2**30
 while size >= 2**21:
     try:
@@ -45,10 +47,16 @@ WITHOUT_WORKSPACE = f"""
 
 
 @contextmanager
-def neighbour(left=0):
-    """Hold all but `left` bytes of the GPU in another process, and yield the function that frees them."""
+def neighbour(left=0, after=lambda: None):
+    """Hold all but `left` bytes of the GPU in another process, and yield the function that frees them.
+
+    The process fills the GPU as soon as `after` has returned.
+    """
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
     with subprocess.Popen([sys.executable, "-c", NEIGHBOUR, str(left)], **pipes) as process:
+        assert process.stdout.readline() == "ready\n"
+        after()
+        print(file=process.stdin, flush=True)
         assert process.stdout.readline() == "full\n"
         yield process.stdin.close
 
@@ -56,7 +64,7 @@ def neighbour(left=0):
 @asynccontextmanager
 async def program_with(work, folder, before=""):
     """Start a program that does `work` in each task; yield it, and the list of its reports of waiting."""
-    async with started(folder, before + SMALL.format(work=work), w=(2, 2)) as program:
+    async with started(folder, before + SMALL.format(work=f"{work}\n    model['w'] += 1"), w=(2, 2)) as program:
         reports = []
         program.gpu_wait.report = reports.append
         yield program, reports
@@ -139,8 +147,7 @@ def test_a_local_run_of_a_built_in_task_shows_its_wait_and_completes(tmp_path):
 
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as run:
         try:
-            assert any("device:" in line for line in run.stdout)
-            with neighbour():
+            with neighbour(after=lambda: any("device:" in line for line in run.stdout)):
                 has_waited = any("GpuBusy" in line for line in run.stdout)
                 stored = read_result(tmp_path / "out")
             printed = run.communicate()[0]

@@ -88,15 +88,14 @@ class EndedError(Exception):
         self.refused = RefusedError(Reason(str(found["reason"])), str(found["detail"]))
         if self.refused.reason is Reason.TRAINING_FAILED and (place := read_place(folder)):
             self.refused = CrashedError(self.refused.detail, place)
-        self.is_final = bool(found["final"])
         self.shortage = Shortage(**found["shortage"]) if found.get("shortage") else None
+        self.is_final = bool(found["final"]) and self.shortage is None
         if self.shortage and self.shortage.total:
             available, total = (
                 f"{nbytes / 2**30:.1f} GiB" for nbytes in (self.shortage.available, self.shortage.total)
             )
             cause = f"the program failed with {available} of the GPU's {total}: {self.refused.detail}"
             self.refused = RefusedError(Reason.GPU_OUT_OF_MEMORY, cause)
-            self.is_final = False
         self.is_crash = not (self.is_final or found.get("refused")) and self.refused.reason is Reason.TRAINING_FAILED
         super().__init__(str(self.refused))
 
