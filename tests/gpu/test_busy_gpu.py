@@ -96,9 +96,11 @@ async def test_a_wait_ends_when_its_task_is_stopped(tmp_path):
     assert reports == [True, False]
 
 
-async def test_a_program_gives_up_after_a_day(tmp_path):
+@pytest.mark.parametrize(("nsites", "seconds"), [(1, 86_400), (2, 600)])
+async def test_a_program_gives_up_and_sooner_beside_other_local_sites(nsites, seconds, tmp_path, monkeypatch):
+    monkeypatch.setenv("FEDWARD_GPU_SITES", str(nsites))
     async with program_with(ALLOCATE.format(GIB), tmp_path) as (program, reports):
-        program.gpu_wait = GpuWait(clock=lambda: 86_400 * len(reports))
+        program.gpu_wait = GpuWait(clock=lambda: seconds * len(reports))
         program.gpu_wait.report = reports.append
         with neighbour(), pytest.raises(RefusedError) as raised:
             await program.run(round_of(tmp_path, 1), print)

@@ -25,6 +25,7 @@ from fedward_cli.jobs.loading import load_job
 from fedward_cli.local.devices import announcement
 from fedward_cli.local.plan import caveats
 from fedward_imaging.training.pretrained import find_weights
+from fedward_protocol.plan import Model, Script
 from fedward_protocol.pretrained import PretrainedWeights
 from fedward_protocol.reasons import RefusedError
 
@@ -189,6 +190,13 @@ def test_sites_take_turns_on_a_card_instead_of_shrinking_their_steps(install_car
     assert others == [first, first]
     assert int(first["FEDWARD_GPU_MEMORY_BYTES"]) == 8.5 * GIB
     assert first["FEDWARD_GPU_LOCK"].startswith(str(tmp_path))
+
+
+def test_the_trainers_of_a_script_get_the_number_of_sites_on_their_gpu(install_cards):
+    install_cards([6 * GIB, 8 * GIB])
+    changes = {"sites": ("a", "b", "c"), "model": Model(script=Script(files={"train.py": "pass"}))}
+    variables = machine.gpu_variables(models.organ_plan().model_copy(update=changes))
+    assert [each.get("FEDWARD_GPU_SITES") for each in variables.values()] == ["2", None, "2"]
 
 
 def test_only_sites_that_share_a_card_are_held_to_a_part_of_it(install_cards):
