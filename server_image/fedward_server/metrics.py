@@ -80,6 +80,7 @@ _GAUGES: dict[str, tuple[str, tuple[str, ...]]] = {
     "site_connected": ("1 while the site attends, 0 while it does not", _SITE),
     "site_external": ("1 for a site that only tests, and does not count towards the quorum; otherwise absent", _SITE),
     "site_state": ("1 for the state that the site is in; the others are absent", ("site", "state")),
+    "site_waits_for_gpu": ("1 while other programs hold the memory of the site's GPU; otherwise absent", _SITE),
     "site_last_seen_timestamp_seconds": (
         "Time of the site's last message to this process, by the hub's clock; absent before the first",
         _SITE,
@@ -225,6 +226,8 @@ def _update_samples(state: JobState) -> Iterator[Sample]:
 
 def _connection_samples(name: str, connection: Connection) -> Iterator[Sample]:
     yield "site_connected", (name,), connection.away_since is None
+    if connection.busy_since is not None:
+        yield "site_waits_for_gpu", (name,), 1
     if connection.seen_at:
         yield "site_last_seen_timestamp_seconds", (name,), connection.seen_at
     yield "received_bytes", (name,), connection.bytes_up

@@ -234,6 +234,18 @@ class History:
             self._pods[f"{name}-2"] = job.metrics.registry
         self._scrape("unequal, restarted")
 
+        masked = jobs["masked"]
+        progress = pb.Progress(round=3, stage="wait", waits_for_gpu=True)
+        for site in masked.plan.sites:
+            masked.connections.connect(site, masked.now)
+        masked.connections.take_progress("north", progress, masked.now)
+        masked.submit("east")
+        masked.reconcile()
+        trainer = self.hospital.gateway.of(masked.plan.job)
+        with trainer.attending():
+            trainer.show_progress(progress)
+            self._scrape("north's GPU is busy")
+
     def _scrape(self, moment: str) -> None:
         """Scrape the pods for two minutes."""
         samples = [

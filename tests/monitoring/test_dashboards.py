@@ -266,6 +266,18 @@ def test_the_durations_of_rounds_are_exact(history, name, moment):
     assert history.open("federation", moment)["Round duration"][f"unequal/{name}"][-1] == 161
 
 
+def test_a_busy_gpu_is_shown_at_the_hub_and_at_its_hospital(history):
+    job, site = (
+        history.open(name, "north's GPU is busy", job_namespace="unequal", job_name="masked")
+        for name in ("job", "site")
+    )
+    assert sorted(job["Waiting for"]) == ["north (GPU busy)", "south"]
+    states = {"east": "Submitted", "north": "GPU busy", "south": "Training"}
+    assert {row["Site"]: row["State"] for row in job["Sites"]} == states
+    assert {name: values[-1] for name, values in job["Site state"].items()} == states
+    assert [row["Stage"] for row in site["Jobs"]] == ["gpu-busy"]
+
+
 def test_the_duration_of_a_gateways_filters_is_exact(history):
     assert history.open("site", "training")["Filter duration"] == 0.25
 
