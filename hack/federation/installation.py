@@ -129,11 +129,11 @@ class Installation:
         values.write_text(self.fedward(self.hub, "invite", name, *more))
         return values
 
-    def install_site(self, name: str, invitation: Path, *more: str) -> None:
-        """`helm install` at a hospital, and wait until it has joined."""
+    def install_site(self, name: str, invitation: Path, *more: str, spec: Mapping[str, Any] | None = None) -> None:
+        """`helm install` at a hospital, with the usual policy or this `spec`, and wait until it has joined."""
         site, started = self.sites[name], time.monotonic()
         data = self.folder / f"{name}-data.yaml"
-        data.write_text(yaml.safe_dump({"policy": policy(site)}))
+        data.write_text(yaml.safe_dump({"policy": spec or policy(site)}))
         if site.shares_cluster:
             more = ("--set", "crds.enabled=false", *more)
         site.cluster.command(

@@ -29,6 +29,8 @@ from hack.kube.waiting import PATIENCE_S, wait_until
 ROOT = Path(__file__).resolve().parents[2]
 FEDERATION = "fed.example.org"
 HUB_NAMESPACE = "fedward-system"
+OF_JOBS = "fedward.io/component!=inspection,fedward.io/component!=device-check"
+"""Selects what belongs to jobs, and leaves out the hospital's own checks."""
 GROUP = "/apis/fedward.io/v1alpha1"
 OPERATOR_MODULES = ("fedward_operator.main", "fedward_operator.roles.hub", "fedward_operator.roles.site")
 """While a shared server of these modules runs, operators are its forks."""
@@ -443,7 +445,7 @@ def names(plane: ControlPlane, path: str) -> list[str]:
 
 def jobs(plane: ControlPlane, namespace: str) -> list[str]:
     """List a namespace's Jobs that belong to FederatedJobs."""
-    return names(plane, f"/apis/batch/v1/namespaces/{namespace}/jobs?labelSelector=fedward.io/component!=inspection")
+    return names(plane, f"/apis/batch/v1/namespaces/{namespace}/jobs?labelSelector={OF_JOBS}")
 
 
 def site_jobs(plane: ControlPlane, namespace: str) -> list[str]:

@@ -29,6 +29,7 @@ class Machine:
         self._binaries, self._folder, self._namespace, self._plane = binaries, folder, namespace, plane
         self._dns = dns
         self.name = namespace.name
+        self.enforces_cpu_limits = False
         self.runtime = ContainerRuntime(
             folder / "containerd", cache().parent.parent / "nodes" / namespace.name, namespace
         )
@@ -113,7 +114,7 @@ class Machine:
             "cgroupDriver": "cgroupfs",
             "cgroupRoot": f"/{self.name}",
             # The trainers' limits are low so that all fit one node. Enforced, they leave cores idle.
-            "cpuCFSQuota": False,
+            "cpuCFSQuota": self.enforces_cpu_limits,
             "failCgroupV1": False,
             "failSwapOn": False,
             "clusterDNS": [self._dns],

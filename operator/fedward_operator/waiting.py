@@ -88,6 +88,7 @@ _OF_THE_HUB = {"resources": "aggregator.resources", "values": "the chart's "}
 _SETTINGS = {
     "trainer": {"resources": "policy.limits or the job's resources", "values": "policy."},
     "inspection": {"resources": "inspection.resources", "values": "policy."},
+    "device-check": {"resources": "inspection.resources", "values": "policy."},
     "gpu-check": {"resources": "policy.limits", "values": "policy."},
 }
 """The settings that the remedies name, by the pod's component."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
-from fedward_autoconfig.estimate.costs import GPU, ONE_CORE
+from fedward_autoconfig.estimate.costs import GPU, ONE_CORE, Machine
 from fedward_autoconfig.estimate.phases import Phase, estimate_site, round_steps
 from fedward_autoconfig.segmentation.transfers import ASSUMED_STEP_S
 from fedward_protocol.datasets.statistics import Statistics
@@ -95,3 +95,21 @@ def short_deadline_warning(plan: Plan, sites: Iterable[Statistics]) -> Iterator[
             f"{steps:,} steps take about {seconds:,.0f} s at {step_s:.2g} s per step",
             "lengthen the deadline, or give all sites the same, smaller training.localSteps",
         )
+
+
+def slow_site_warnings(
+    plan: Plan, sites: Mapping[str, Statistics], machines: Mapping[str, Machine]
+) -> Iterator[Finding]:
+    """Yield a warning for each site whose measured speed would let the rounds close without it."""
+    if plan.rounds.quorum == len(plan.training_sites) or not plan.rounds.count:
+        return
+    for name in plan.training_sites:
+        if name not in sites or not machines[name].is_measured:
+            continue
+        site = estimate_site(plan, sites[name], machines[name])
+        if site and site.round_training_s > plan.rounds.deadline_s:
+            yield doubt(
+                f"{name} may miss rounds.deadline in every round and contribute nothing to the model: at its measured "
+                f"speed, its {site.round_steps:,} steps take about {site.round_training_s:,.0f} s",
+                "lengthen the deadline",
+            )

@@ -18,8 +18,10 @@ from typing import Any
 from pydantic import ValidationError
 
 from fedward_autoconfig.estimate.choices import choose_from_estimate
+from fedward_autoconfig.estimate.costs import Machine
 from fedward_autoconfig.inputs.combined_statistics import combine_statistics
 from fedward_autoconfig.inputs.silent_sites import SilentSites, explain_assumptions, stand_ins
+from fedward_autoconfig.segmentation.step_memory import DEFAULT_MEMORY_GIB
 from fedward_autoconfig.small_sites import SiteSize
 from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities
 from fedward_autoconfig.spec.draft import Choice, ConfigurationError, Draft, Effort
@@ -45,14 +47,14 @@ def configure(
     *,
     effort: Effort,
     task: TaskName | None = None,
-    memory_gib: float = 8,
+    memory_gib: float = DEFAULT_MEMORY_GIB,
     capabilities: Capabilities = ALL_CAPABILITIES,
     allows_profiles: bool = True,
     starts_from_resnet: bool = False,
     kept: Collection[str] = (),
     site_sizes: Collection[SiteSize] = (),
     shares_machine: bool = False,
-    cpu_sites: Collection[str] = (),
+    machines: Mapping[str, Machine] | None = None,
     earlier_scaling: Mapping[str, Any] | None = None,
     silent_sites: SilentSites | None = None,
 ) -> Configuration:
@@ -71,7 +73,7 @@ def configure(
         kept: Fields to which no rule may add anything, also if they are empty, as `inherit` returns them.
         site_sizes: The size and the `minCases` of each training site.
         shares_machine: Whether all sites run on one machine, so that a round takes as long as all of them together.
-        cpu_sites: The sites that are known to train on CPUs, for which the rounds' deadline must allow.
+        machines: The machine of each site that reports one, for which the rounds' deadline must allow.
         earlier_scaling: The normalisation of each channel of `model.initial`, as `inherit` returns it.
         silent_sites: The training sites that keep their statistics, each with its number of cases if it shares that.
 
@@ -97,12 +99,12 @@ def configure(
     assumed = stand_ins(draft, built_in, statistics, silent_sites or {})
     (draft.get("model") or {}).pop("auto", None)
     draft.site_sizes += tuple(SiteSize(each.statistics.patients, USUAL_MIN_CASES) for each in assumed.values())
-    cpu_sites = [assumed[site].name if site in assumed else site for site in cpu_sites]
+    machines = {assumed[site].name if site in assumed else site: each for site, each in (machines or {}).items()}
 
     sites = {**statistics, **{each.name: each.statistics for each in assumed.values()}}
     pool = combine_statistics({name: draft.usable(site) for name, site in sites.items()})
     rules_of(built_in).configure(draft, pool, memory_gib)
-    choose_from_estimate(draft, pool, built_in.name, shares_machine=shares_machine, cpu_sites=cpu_sites)
+    choose_from_estimate(draft, pool, built_in.name, shares_machine=shares_machine, machines=machines)
     complete_algorithm(draft)
     if not statistics:
         explain_assumptions(draft)

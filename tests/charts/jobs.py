@@ -92,13 +92,18 @@ def inspection(site: SiteSettings = SITE) -> Manifest:
     return site_resources.inspection_job(PolicyView("north", "u", 1, {}, {}), _POLICY, _POLICY.datasets[0], "b", site)
 
 
+def device_check(site: SiteSettings = SITE) -> Manifest:
+    """Make the Job that measures the CPU and the GPU."""
+    return site_resources.device_check_job(PolicyView("north", "u", 1, {}, {}), _POLICY, "b", site)
+
+
 def all_pods(part: str, values: Mapping[str, Any], case: str = "defaults") -> dict[str, Manifest]:
     """Return the templates of all pods of a chart with these values, and of those that its operator creates."""
     pods = dict(pod_templates(render(part, case, values)))
     arguments = pods[f"fedward-{part}-operator"]["spec"]["containers"][0]["args"]
     template = _parser().parse_args(arguments).pod_template
     hub, site = (replace(settings, pod_template=template) for settings in (HUB, SITE))
-    created = {"trainer": training("brain", site), "inspection": inspection(site)}
+    created = {"trainer": training("brain", site), "inspection": inspection(site), "device-check": device_check(site)}
     if part == "hub":
         created = {"aggregator": aggregator("brain", hub)[0], "tracker": tracker("brain", hub)[0]}
     return pods | {name: job["spec"]["template"] for name, job in created.items()}

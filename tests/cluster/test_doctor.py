@@ -86,7 +86,7 @@ def test_the_gpu_check_runs_in_a_restricted_pod_with_the_policys_gpu(federation,
     assert "set policy.gpus" in fedward(plane, "doctor", "--gpu", "-n", installed).stderr
     policy = POLICY | {"gpus": {}, "nodeSelector": {"type": "kwok"}, "limits": {"memory": "12Gi"}}
     make(plane, f"{GROUP}/namespaces/{installed}/sitepolicies", resource("SitePolicy", "policy", installed, policy))
-    card = {"card": "Tesla T4", "memoryGiB": 14.6, "precision": "float16"}
+    card = {"card": "Tesla T4", "memoryGiB": 14.6, "precision": "float16", "stepSeconds": 1.04}
     log = "a warning\n" + json.dumps({"usable": True, "driver": "580.65", "gpus": [card]})
 
     def with_log(arguments, given=None):  # simulated nodes have no logs
@@ -104,4 +104,5 @@ def test_the_gpu_check_runs_in_a_restricted_pod_with_the_policys_gpu(federation,
     assert (pod["spec"]["nodeSelector"], container["resources"]["requests"]["memory"]) == ({"type": "kwok"}, "12Gi")
     assert "nvidia.com/gpu" in [each["key"] for each in pod["spec"]["tolerations"]]
     assert {"GPU:       Tesla T4, 14.6 GiB", "precision: float16", "driver:    580.65"} <= set(lines)
+    assert any("1.04 s" in line for line in lines)
     assert pod["metadata"]["name"] not in names(plane, f"/api/v1/namespaces/{installed}/pods")

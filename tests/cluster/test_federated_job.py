@@ -7,7 +7,18 @@ from collections import Counter
 
 import pytest
 from hack.federation.commands import run_kubectl
-from hack.federation.operators import GROUP, POLICY, end_pod, jobs, make, make_volume, names, site_jobs, the_pod
+from hack.federation.operators import (
+    GROUP,
+    OF_JOBS,
+    POLICY,
+    end_pod,
+    jobs,
+    make,
+    make_volume,
+    names,
+    site_jobs,
+    the_pod,
+)
 from hack.kube.waiting import wait_until
 
 from fedward_cli.cluster.fetch import fetch
@@ -208,7 +219,7 @@ def test_a_deleted_job_leaves_nothing_in_either_cluster(running):
     done = run_kubectl(federation.hub, "delete", "fjob", "brain", "-n", federation.namespace)
     assert done.returncode == 0, done.stderr
     kinds = "job,pod,service,secret,persistentvolumeclaim,sitejob"
-    of_jobs = ("-l", "fedward.io/component!=inspection", "-o", "name")  # inspections belong to the hospital
+    of_jobs = ("-l", OF_JOBS, "-o", "name")
 
     def is_left(plane, namespace):
         found = run_kubectl(plane, "get", kinds, "-n", namespace, *of_jobs)

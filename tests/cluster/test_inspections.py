@@ -131,3 +131,15 @@ def test_a_slow_inspection_gets_a_claim_and_its_report_outlasts_a_killed_operato
     assert names(federation.hospital, claims) == [claim]
     federation.change_policy(north, stateVolume={"enabled": False})
     wait_until("the claim is deleted", lambda: not names(federation.hospital, claims))
+
+
+def test_the_hub_receives_the_classes_of_a_hospitals_devices(connected):
+    federation, north = connected
+    report = {"cpu": {"cores": 8, "stepSeconds": 263.1}}
+    end_pod(federation.hospital, the_pod(federation.hospital, north, "device-check"), 0, message=json.dumps(report))
+
+    offered = wait_until("an offer", lambda: site_status(federation, north).get("devices"))
+
+    assert offered["cpu"]["stepSeconds"] == 250
+    checks = f"/apis/batch/v1/namespaces/{north}/jobs?labelSelector=fedward.io/component=device-check"
+    wait_until("the check is removed", lambda: not names(federation.hospital, checks))

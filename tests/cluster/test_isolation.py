@@ -20,7 +20,8 @@ OTHER_PODS = {
 
 
 def all_jobs(federation, site):
-    return names(federation.hospital, f"/apis/batch/v1/namespaces/{site}/jobs")
+    with_scans = "fedward.io/component!=device-check"
+    return names(federation.hospital, f"/apis/batch/v1/namespaces/{site}/jobs?labelSelector={with_scans}")
 
 
 def wait_for_isolated(federation, site, reason):

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 from hack.federation.commands import kubectl_of
-from hack.federation.operators import GROUP, Federation, end_pod, install_crds, make
+from hack.federation.operators import GROUP, OF_JOBS, Federation, end_pod, install_crds, make
 from hack.kube.build import MISSING, binaries
 from hack.kube.nodes import GPU
 from hack.kube.waiting import wait_until
@@ -109,7 +109,7 @@ class Cluster:
             self.plane.patch(f"/api/v1/nodes/{name}", {"spec": {"taints": taints, "unschedulable": False}})
 
     def trainer(self):
-        (pod,) = self.plane.request("GET", f"/api/v1/namespaces/{self.site}/pods")["items"]
+        (pod,) = self.plane.request("GET", f"/api/v1/namespaces/{self.site}/pods?labelSelector={OF_JOBS}")["items"]
         return pod
 
     def reschedule_trainer(self):
@@ -131,7 +131,7 @@ class Cluster:
         wait_until("no SiteJobs", lambda: not self.plane.request("GET", f"{GROUP}/sitejobs")["items"])
         # The garbage collector takes up to 30 s to discover new kinds.
         self.kubectl(["delete", "jobs", "--all", "--all-namespaces", "--wait=false"])
-        wait_until("no pods", lambda: not self.plane.request("GET", "/api/v1/pods")["items"])
+        wait_until("no pods", lambda: not self.plane.request("GET", f"/api/v1/pods?labelSelector={OF_JOBS}")["items"])
         remove_nodes(self.plane, "pool!=system")
         self.taint_system([])
         self.federation.change_policy(

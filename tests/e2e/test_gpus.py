@@ -16,6 +16,9 @@ ALONE = {"count": 2, "quorum": 1, "minSites": 1, "deadline": "5m"}
 def submit(federation):
     """Apply jobs that are deleted after the test."""
     made = []
+    # The hospital's own check takes a GPU too, whenever its policy has changed.
+    checks = ("get", "jobs", "-n", "north", "-l", "fedward.io/component=device-check", "-o", "name")
+    wait_until("north has checked its devices", lambda: not federation.hospital.kubectl(*checks).strip())
 
     def apply(name, sites, **spec):
         made.append(name)

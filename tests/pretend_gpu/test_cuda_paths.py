@@ -1,5 +1,6 @@
 """The CUDA paths run on pretend cards. hack/pretend_gpu says what that cannot show."""
 
+import json
 import signal
 import subprocess
 import sys
@@ -94,3 +95,13 @@ def test_sites_whose_steps_do_not_fit_at_once_take_turns(machine_with, tmp_path)
     assert "take turns" in printed
     assert not any(word in printed for word in ("failed", "restarting")), printed
     assert [site.rounds for site in read_result(tmp_path / "out").sites] == [1, 1]
+
+
+def test_the_check_times_a_small_slice_and_objects_to_its_memory(machine_with):
+    command = [sys.executable, "-m", "fedward_node.trainer", "gpu"]
+    done = subprocess.run(command, env=machine_with("80:4864"), capture_output=True, text=True, check=False)
+
+    report = json.loads(done.stdout)
+    assert (done.returncode, report["usable"]) == (1, False)
+    assert "model.auto.memory: 4Gi" in report["problem"]
+    assert report["gpus"][0]["stepSeconds"] > 0

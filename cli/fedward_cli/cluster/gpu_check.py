@@ -23,7 +23,7 @@ _PATIENCE_S = int(waiting.PATIENCE.total_seconds())
 
 
 def check_gpu(namespace: str, say: Callable[[str], None], run: Kubectl = kubectl) -> bool:
-    """Print model, driver and precision of one GPU of a site, and return whether a trainer can use it.
+    """Print model, memory, speed and driver of one GPU of a site, and return whether the default plan can use it.
 
     Raises:
         ClusterError: there is no site with GPUs, or the pod does not end in time.
@@ -40,6 +40,8 @@ def check_gpu(namespace: str, say: Callable[[str], None], run: Kubectl = kubectl
     for gpu in report.get("gpus", ()):
         say(f"GPU:       {gpu['card']}, {gpu['memoryGiB']} GiB")
         say(f"precision: {gpu['precision']}")
+        if seconds := gpu.get("stepSeconds"):
+            say(f"speed:     {seconds:.3g} s per step of the default plan")
     say(f"driver:    {report.get('driver') or 'unknown'}")
     say(f"image:     torch {report.get('torch') or 'unknown'}, CUDA {report.get('cuda') or 'unknown'}")
     say("The GPU is usable." if report["usable"] else f"error: {report['problem']}")

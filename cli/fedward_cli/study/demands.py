@@ -5,9 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from datetime import timedelta
 
+from fedward_autoconfig.duration import show_estimate
+from fedward_autoconfig.estimate.costs import Machine
+from fedward_autoconfig.estimate.phases import estimate_site
+from fedward_autoconfig.segmentation.step_memory import missing_gpu_memory
 from fedward_cli.study.subject import Subject
 from fedward_operator.api.job import Toleration
 from fedward_operator.api.job.site_job import DiskInStatus
+from fedward_operator.machines import machine_of
 from fedward_operator.site.disk import compare_disk
 from fedward_operator.site.placement import node_selector_of, priority_class_of
 
@@ -34,6 +39,8 @@ def resources(subject: Subject) -> str:
         parts.append("at most one model's size sent and received per round")
     limit = f"at most {timedelta(seconds=round(plan.active_deadline_s))}" if plan.active_deadline_s else "no time limit"
     parts.append(f"{plan.rounds.count} training rounds, {limit}")
+    if seconds := _computing_seconds(subject):
+        parts.append(f"estimated work at your measured speed: {show_estimate(seconds)}")
     if subject.backoff_limit is not None:
         parts.append(f"restarts after failures: {subject.backoff_limit}")
     if policy and policy.schedule:
@@ -58,9 +65,28 @@ def placement(subject: Subject) -> Iterator[str]:
 
 
 def warnings(subject: Subject) -> Iterator[str]:
-    """Yield a warning of too little disk space."""
+    """Yield the warnings of too little disk space, and of too little memory on the GPU."""
     if (disk := _disk(subject)) and disk.shortage:
         yield f"Ask your administrator for disk space: {disk.shortage}."
+    gpu_gib = _machine(subject).gpu_memory_gib
+    if needed_gib := missing_gpu_memory(subject.plan, subject.site, gpu_gib):
+        yield f"The job will probably fail here: a step needs about {needed_gib:.1f} GiB, and your GPU has {gpu_gib}."
+
+
+def _machine(subject: Subject) -> Machine:
+    requests_gpu = subject.resources.gpu is not None and subject.resources.gpu.count > 0
+    allocates_gpu = subject.policy is not None and subject.policy.gpus is not None
+    return machine_of(subject.resources, subject.devices, has_gpu=requests_gpu and allocates_gpu)
+
+
+def _computing_seconds(subject: Subject) -> float | None:
+    """Estimate the site's part without transfers and waiting; None without its measured speed and its statistics."""
+    machine = _machine(subject)
+    shared = subject.inspected.shared if subject.inspected else None
+    if not (machine.is_measured and shared and shared.statistics):
+        return None
+    site = estimate_site(subject.plan, shared.statistics, machine, is_external=subject.plan.is_external(subject.site))
+    return site.computing_s if site else None
 
 
 def _disk(subject: Subject) -> DiskInStatus | None:

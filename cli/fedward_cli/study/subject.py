@@ -27,13 +27,15 @@ from fedward_operator import conditions, reasons
 from fedward_operator.api.job import ModelSource, PodTemplate, Resources, SiteJobSpec
 from fedward_operator.api.job.site_job import StartingTerms
 from fedward_operator.api.policy import SitePolicySpec
-from fedward_operator.api.policy_status import InspectedDataset
+from fedward_operator.api.policy_status import DeviceCheck, InspectedDataset
+from fedward_operator.api.site import Devices
 from fedward_operator.api.statuses import conditions_of, status_of_policy, status_of_site_job
 from fedward_operator.api.typed_dicts import ConditionDict, SiteJobDict
 from fedward_operator.hub.masking import Unmasked
 from fedward_operator.manifests import Manifest
 from fedward_operator.site import isolation
 from fedward_operator.site.admission import approval_digest
+from fedward_operator.site.devices import offered_devices
 from fedward_operator.site.starting_terms import with_summarised_terms
 from fedward_operator.site.studies import outlasts_its_job
 from fedward_operator.site.study_terms import study_digest
@@ -73,6 +75,7 @@ class Subject:
         earlier_cohorts: The counts of the jobs that have read these patients; None if the gateway cannot be asked.
         other_plans: The plans of the other jobs on this dataset that are approved or have started.
         unmasked: Why the job's updates are not masked. At a hospital, this is the hub's statement.
+        devices: What the site has measured of its CPU and GPU.
     """
 
     plan: Plan
@@ -103,6 +106,7 @@ class Subject:
     earlier_cohorts: tuple[CohortCounts, ...] | None = None
     other_plans: tuple[Plan, ...] = ()
     unmasked: Unmasked | None = None
+    devices: Devices | None = None
 
 
 def of_site_job(found: Manifest, run: Kubectl = kubectl) -> Subject:
@@ -119,7 +123,7 @@ def of_site_job(found: Manifest, run: Kubectl = kubectl) -> Subject:
         raise ClusterError(f"{found['metadata']['name']}: {explain_unreadable(error)}") from error
     if plan.digest().hex() != spec.plan_digest:
         raise ClusterError(f"{found['metadata']['name']}: its plan is not the one that its digest names; decline it")
-    policy, inspected, isolated = _read_policy(namespace, spec.dataset, run)
+    policy, inspected, isolated, devices = _read_policy(namespace, spec.dataset, run)
     admitted = conditions.find(conditions_of(found), "Admitted") or {}
     job = view_site_job(cast(SiteJobDict, found))
     if policy and (terms := job.status.get("startingTerms")):
@@ -137,6 +141,7 @@ def of_site_job(found: Manifest, run: Kubectl = kubectl) -> Subject:
         digest=approval_digest(spec),
         objection=admitted.get("message") if is_rejected else None,
         inspected=inspected,
+        devices=devices,
         spent=spent,
         ledger_doubt=ledger_doubt,
         approved_before=tuple(_approved_before(others)),
@@ -284,10 +289,10 @@ def _state(found: Manifest, spec: SiteJobSpec, admitted: ConditionDict) -> str:
 
 def _read_policy(
     namespace: str, dataset: str, run: Kubectl
-) -> tuple[SitePolicySpec | None, InspectedDataset | None, ConditionDict | None]:
-    """Return the site's policy for a dataset, that dataset's last inspection, and the policy's condition Isolated.
+) -> tuple[SitePolicySpec | None, InspectedDataset | None, ConditionDict | None, Devices | None]:
+    """Return the site's policy for a dataset, its last inspection, the condition Isolated, and the measured devices.
 
-    That condition says whether the trainers' network is isolated. All three are None if the policy cannot be read.
+    That condition says whether the trainers' network is isolated. All four are None if the policy cannot be read.
     """
     try:
         (found,) = listed(run, "sitepolicies.fedward.io", *within(namespace))
@@ -295,9 +300,11 @@ def _read_policy(
         status = status_of_policy(found)
         results = map(InspectedDataset.model_validate, status.get("datasets") or ())
         isolated = conditions.find(status.get("conditions") or (), isolation.CONDITION)
-        return policy, next((each for each in results if each.name == dataset), None), isolated
+        check = DeviceCheck.model_validate(status["devices"]) if "devices" in status else None
+        inspected = next((each for each in results if each.name == dataset), None)
+        return policy, inspected, isolated, offered_devices(policy, check)
     except (ForbiddenError, ValueError):  # also for none, or several
-        return None, None, None
+        return None, None, None, None
 
 
 def _read_spent(namespace: str, dataset: str, policy: SitePolicySpec | None) -> tuple[gateway.Spent | None, str | None]:

@@ -86,7 +86,7 @@ def train(
     """
     precision = precision or Precision.of(network, plan.training)
     try:
-        with _fastest_layout(network, plan):
+        with fastest_layout(network, plan):
             _train(network, cases, plan, task, checkpoint, private, precision)
     finally:
         checkpoint.wait()
@@ -109,7 +109,7 @@ def try_step(network: torch.nn.Module, plan: Plan) -> None:
 
 
 @contextmanager
-def _fastest_layout(network: torch.nn.Module, plan: Plan) -> Iterator[None]:
+def fastest_layout(network: torch.nn.Module, plan: Plan) -> Iterator[None]:
     """Store kernels with their channels last on a CPU, which saves a fifth of a step, and restore them afterwards.
 
     This applies only to the networks that gain from it.

@@ -12,6 +12,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
+from fedward_autoconfig.segmentation.step_memory import DEFAULT_MEMORY_GIB, fitting_memory_gib
 from fedward_node.trainer.busy_gpu import GpuWait
 from fedward_protocol.quantities import GPUS, read_variable
 from fedward_protocol.reasons import Reason, RefusedError
@@ -60,8 +61,23 @@ async def _examine_when_free(wait: GpuWait) -> dict[str, Any]:
 
 
 def print_gpus() -> int:
-    """Print the report of `examine_gpus` as one line of JSON; return 0 if the GPUs work, otherwise 1."""
+    """Print the report of `examine_gpus` as one line of JSON, with the first GPU's `stepSeconds`.
+
+    Return 0 if the GPUs work, and can hold a step of the default plan; otherwise 1.
+    """
     report = asyncio.run(examine_gpus())
+    if report["usable"]:
+        # Only now, because the check above survives a PyTorch that cannot be loaded, and a driver that hangs.
+        from fedward_imaging.speed_check import gpu_step_seconds
+
+        report["gpus"][0]["stepSeconds"] = gpu_step_seconds()
+        smallest_gib = min(gpu["memoryGiB"] for gpu in report["gpus"])
+        if round(smallest_gib) < DEFAULT_MEMORY_GIB:
+            report["usable"] = False
+            report["problem"] = (
+                f"the GPU has {smallest_gib} GiB of memory, and the default plan needs {DEFAULT_MEMORY_GIB}; allocate "
+                f"a larger one, or ask for jobs with model.auto.memory: {fitting_memory_gib(smallest_gib)}Gi"
+            )
     sys.stdout.write(json.dumps(report) + "\n")
     return 0 if report["usable"] else 1
 

@@ -78,6 +78,13 @@ def _run(chosen: argparse.Namespace) -> int:
         from fedward_node.trainer.gpu import print_gpus
 
         return print_gpus()
+    if chosen.command == "measure":
+        from fedward_imaging.speed_check import measure_devices
+
+        report = json.dumps(measure_devices())
+        write_termination_message(report)
+        sys.stdout.write(report + "\n")
+        return 0
     if chosen.command == "isolate":
         check_isolation()
         return 0
@@ -180,7 +187,8 @@ def _parser() -> argparse.ArgumentParser:
         help="the JSON file to write; by default the pod's termination message",
     )
 
-    commands.add_parser("gpu", help="run one convolution on each GPU, and print its name, driver and precision")
+    commands.add_parser("gpu", help="check each GPU, and print its name, memory, precision and seconds per step")
+    commands.add_parser("measure", help="time a few training steps on a CPU core and a GPU; needs no data")
     commands.add_parser("isolate", help="wait until network policies apply to this pod")
 
     for command in (take, first, show):

@@ -14,7 +14,7 @@ from fedward_operator.api.common import (
     Timestamp,
     keyed_by,
 )
-from fedward_operator.api.site import Warnings
+from fedward_operator.api.site import Devices, Warnings
 from fedward_protocol.datasets.inspection import Count, OptOutCheck, Problem
 from fedward_protocol.datasets.split_sizes import DeclaredSplit
 from fedward_protocol.datasets.statistics import DatasetSize, Statistics
@@ -96,6 +96,17 @@ class InspectedDataset(Resource):
     content: DatasetContent | None = Field(None, description="Since when the cases are unchanged; never shared")
 
 
+class DeviceCheck(Resource):
+    """Result of the last measurement of the trainers' CPU and GPU."""
+
+    basis: str = Field(max_length=32, description="Digest of the hardware, the limits and the request")
+    hardware: str = Field(max_length=32, description="Digest of the settings that choose nodes and GPUs")
+    checked_at: Timestamp = Field(description="Time of the last check")
+    measured: Devices | None = Field(None, description="What the hub receives, with limits.cpu as the cores if set")
+    was_slower: bool | None = Field(None, description="The last check was slower; the next one decides the classes")
+    message: Sentence | None = Field(None, description="Why the last check is incomplete")
+
+
 class SitePolicyStatus(Resource):
     """Status of the policy, its datasets and its jobs."""
 
@@ -108,5 +119,6 @@ class SitePolicyStatus(Resource):
         description="Results of the inspections, which run in pods without network access",
         json_schema_extra=keyed_by("name"),
     )
+    devices: DeviceCheck | None = Field(None, description="The measured speed and memory of the trainers' hardware")
     inherits_rules: bool | None = Field(None, description="Always true: datasets inherit single rules")
     conditions: Conditions = ()

@@ -371,6 +371,7 @@ class SitePolicyStatusDict(TypedDict, total=False):
     running: int
     waiting: int
     datasets: list[InspectedDatasetDict]
+    devices: dict[str, Any]
     inheritsRules: bool
     conditions: list[ConditionDict]
 

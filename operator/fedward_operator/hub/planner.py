@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from pydantic import ValidationError
 
 from fedward_autoconfig import Choice
+from fedward_autoconfig.duration import slow_site_warnings
 from fedward_autoconfig.segmentation.healthy_cohorts import lack_of_findings
 from fedward_autoconfig.spec.capabilities import Capabilities
 from fedward_autoconfig.spec.earlier import EarlierModel
@@ -32,7 +33,7 @@ from fedward_operator.hub.data_defaults import with_data_of_sites
 from fedward_operator.hub.duration import estimate
 from fedward_operator.hub.effort import lowered_effort, sites_with_gpu
 from fedward_operator.hub.losses import write_losses
-from fedward_operator.hub.machines import site_machines
+from fedward_operator.hub.machines import explain_small_gpus, site_machines
 from fedward_operator.hub.masking import Trainers, why_unmasked
 from fedward_operator.hub.numbering import Numbering, clash_for_client, compare_numberings
 from fedward_operator.hub.observed import PlanNotes
@@ -227,7 +228,6 @@ class Planner:
             of_all_sites = shared_data(spec.data.dataset, self._heartbeats(sites))
             statistics = of_all_sites.statistics
             sizes = with_earlier_splits(shared_sizes(statistics, of_all_sites.min_cases), earlier)
-            on_cpus = heartbeats.keys() - with_gpu
             job, choices = configured(
                 job,
                 statistics,
@@ -235,7 +235,7 @@ class Planner:
                 versions=versions,
                 earlier=earlier,
                 sizes=sizes,
-                cpu_sites=on_cpus,
+                machines=machines,
                 silent=shared.silent,
             )
             job, of_data = with_data_of_sites(job, shared.statistics, heartbeats.keys() - shared.statistics.keys())
@@ -254,6 +254,10 @@ class Planner:
         lack = lack_of_findings(plan.training_sites, statistics, plan.data) if plan.rounds.count else ""
         if lack:
             return Problem(reasons.SPEC_INVALID, lack[:2048])
+        small_gpus = explain_small_gpus(spec, plan, machines)
+        # The step's memory is an estimate, so a job with its own settings only gets a warning.
+        if small_gpus and spec.model.auto:
+            return Problem(reasons.GPU_TOO_SMALL, small_gpus[:2048])
         # The operator enforces this deadline itself, so that it can still be changed.
         files = {"plan.json": plan.model_copy(update={"active_deadline_s": None}).canonical().decode()}
         if choices:
@@ -266,7 +270,9 @@ class Planner:
         lasting = cautions(given, plan, earlier, shared.statistics.values(), has_run=True)
         warnings = cautions(given, plan, earlier, shared.statistics.values())
         files |= _forecasts(outlook, [each for each in warnings if each not in lasting])
-        doubts = [each.text for each in (*lasting, *mismatches)]
+        doubts = [small_gpus] if small_gpus else []
+        doubts += [each.text for each in (*lasting, *mismatches)]
+        doubts += [each.text for each in slow_site_warnings(plan, statistics, machines)]
         doubts += [each.warning.text for each in choices if each.warning]
         doubts += lost_network(choices)
         doubts += lowered_effort(spec, plan, with_gpu)

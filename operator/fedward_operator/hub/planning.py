@@ -11,8 +11,10 @@ from typing import Any
 from pydantic import ValidationError
 
 from fedward_autoconfig import Choice, ConfigurationError, configure
+from fedward_autoconfig.estimate.costs import Machine
 from fedward_autoconfig.inheritance import Inheritance, inherit
 from fedward_autoconfig.inputs.silent_sites import FieldsNeededError, SilentSites
+from fedward_autoconfig.segmentation.step_memory import DEFAULT_MEMORY_GIB
 from fedward_autoconfig.small_sites import SiteSize
 from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities, Capability
 from fedward_autoconfig.spec.draft import Effort
@@ -120,7 +122,7 @@ def configured(
     earlier: EarlierModel | None = None,
     sizes: Mapping[str, SiteSize] | None = None,
     shares_machine: bool = False,
-    cpu_sites: Collection[str] = (),
+    machines: Mapping[str, Machine] | None = None,
     silent: SilentSites | None = None,
 ) -> tuple[FederatedJob, tuple[Choice, ...]]:
     """Add what a job inherits from `model.initial`, replace `model.auto`, and return the reason for each new field.
@@ -135,7 +137,7 @@ def configured(
         earlier: the model of `model.initial`, if it is known.
         sizes: the size and the `minCases` of each site.
         shares_machine: whether all sites run on one machine.
-        cpu_sites: the sites that are known to train on CPUs, for which the rounds' deadline must allow.
+        machines: the machine of each site that reports one, for which the rounds' deadline must allow.
         silent: the sites whose policy keeps their statistics, each with its number of cases if it shares that.
 
     Raises:
@@ -158,7 +160,7 @@ def configured(
 
     task = job.spec.built_in_task
     default_effort: Effort = "full" if has_gpu else "quick"
-    memory_gib = float(parse_quantity(auto.memory or "8Gi")) / 2**30
+    memory_gib = float(parse_quantity(auto.memory)) / 2**30 if auto.memory else DEFAULT_MEMORY_GIB
     try:
         automatic = configure(
             training_statistics,
@@ -173,7 +175,7 @@ def configured(
             earlier_scaling=inherited.scaling,
             site_sizes=[sizes[site] for site in training_sites(sizes, job.spec.evaluation)],
             shares_machine=shares_machine,
-            cpu_sites=cpu_sites,
+            machines=machines,
             silent_sites={site: silent[site] for site in training_sites(silent, job.spec.evaluation)},
         )
         if "aggregation" in automatic.spec:  # where no rule has chosen an algorithm, the given fields imply it

@@ -55,7 +55,7 @@ class FederatedSiteReconciler:
         availability_changed: Callable[[], None],
         now: Callable[[], datetime],
     ) -> None:
-        """`availability_changed` is called when a site's connection, membership, version or statistics change."""
+        """`availability_changed` is called when a site's connection, membership, version, data or devices change."""
         self._client, self._caches, self._authority, self._now = client, caches, authority, now
         self._settings = settings
         self._availability_changed = availability_changed
@@ -74,7 +74,8 @@ class FederatedSiteReconciler:
         heartbeat = self._caches.heartbeats.get((naming.site_namespace(name), naming.HEARTBEAT))
         is_connected = site.is_connected(heartbeat, now)
         skew = skew_of(name, heartbeat)
-        shared = (heartbeat.offer.version, heartbeat.offer.datasets, heartbeat.statistics) if heartbeat else None
+        offer = heartbeat.offer if heartbeat else FederatedSiteStatus()
+        shared = (offer.version, offer.datasets, offer.devices, heartbeat.statistics) if heartbeat else None
         available = is_connected, site.revoked, account, shared
         if self._available.get(name) != available:
             self._available[name] = available

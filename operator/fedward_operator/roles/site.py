@@ -85,7 +85,8 @@ async def add_controllers(
     def offer() -> FederatedSiteStatusDict:
         policy = reconciler.policy()
         shared = released(policy)
-        return offer_of(policy, {name: each.cases for name, each in shared.items() if each.cases is not None})
+        cases = {name: each.cases for name, each in shared.items() if each.cases is not None}
+        return offer_of(policy, cases, policy_reconciler.devices(policy))
 
     def statistics() -> str:
         policy = reconciler.policy()

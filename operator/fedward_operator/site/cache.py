@@ -14,6 +14,7 @@ from fedward_operator.kube.informer import Cache, Key
 from fedward_operator.kube.kinds import Kind
 from fedward_operator.naming import LABEL_COMPONENT, LABEL_SITE_JOB
 from fedward_operator.pods import PodView, view_pod
+from fedward_operator.site import devices
 from fedward_operator.site.isolation import DataPod, NetworkPolicyView, view_network_policy
 from fedward_operator.site.views import (
     OwnedView,
@@ -77,6 +78,7 @@ class SiteCaches:
 
         def trainer_changed(_: Key, job: pods.JobView) -> None:
             queue_site_job(job.owner)
+            self.queue_policies()  # the check of the devices gives way to a trainer
 
         def pod_refused(_: Key, refusal: pods.Refusal) -> None:
             if (job := self.trainers.get(refusal.job)) is not None:
@@ -105,6 +107,8 @@ class SiteCaches:
         self.inspection_pods: Cache[PodView] = Cache(
             view_inspection_pod, lambda *_: self.queue_policies(), lambda pod: pod.owner
         )
+        self.device_checks: Cache[pods.JobView] = Cache(pods.view_job, lambda *_: self.queue_policies())
+        self.device_check_pods: Cache[PodView] = Cache(view_pod, lambda *_: self.queue_policies())
         self.refusals: Cache[pods.Refusal] = Cache(pods.view_refusal, pod_refused, lambda refusal: refusal.job)
         self.pod_events: Cache[waiting.PodEvent] = Cache(
             waiting.view_pod_event, self._pod_event_changed, lambda event: event.pod
@@ -151,6 +155,8 @@ WATCHED: Mapping[str, tuple[Kind, Mapping[str, str]]] = {
     "inspections": (kinds.JOB, {"labelSelector": f"{LABEL_COMPONENT}=inspection"}),
     "inspection_pods": (kinds.POD, {"labelSelector": f"{LABEL_COMPONENT}=inspection"}),
     "record_claims": (kinds.CLAIM, {"labelSelector": f"{LABEL_COMPONENT}=inspection"}),
+    "device_checks": (kinds.JOB, {"labelSelector": f"{LABEL_COMPONENT}={devices.COMPONENT}"}),
+    "device_check_pods": (kinds.POD, {"labelSelector": f"{LABEL_COMPONENT}={devices.COMPONENT}"}),
     # A token records the terms on which its job started.
     "tokens": (replace(kinds.SECRET, metadata_only=False), {"labelSelector": LABEL_SITE_JOB}),
     "claims": (kinds.CLAIM, {"labelSelector": LABEL_SITE_JOB}),

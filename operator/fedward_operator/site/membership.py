@@ -22,6 +22,7 @@ from kubernetes.aio.client.configuration import Configuration
 
 from fedward_operator import naming, reasons
 from fedward_operator.api.policy import SitePolicySpec
+from fedward_operator.api.site import Devices
 from fedward_operator.api.typed_dicts import FederatedSiteStatusDict
 from fedward_operator.conditions import ConditionState, show_time
 from fedward_operator.kube import kinds
@@ -395,7 +396,7 @@ class Membership:
     ) -> None:
         """Send heartbeats for ever, by renewing the site's Lease at the hub.
 
-        Each carries the site's version, GPUs and datasets from `offer`, and the datasets' statistics from
+        Each carries the site's version, GPUs, devices and datasets from `offer`, and the datasets' statistics from
         `statistics`. Of the `policy`, it carries only `cpuFallback`.
         """
         while True:
@@ -451,17 +452,22 @@ def _explain(error: Exception) -> str:
     return reasons.TOKEN_REFUSED if isinstance(error, ApiError) and error.code == 401 else reasons.UNREACHABLE
 
 
-def offer_of(policy: SitePolicySpec | None, cases: Mapping[str, int]) -> FederatedSiteStatusDict:
-    """Return what the hub may know of the site: version, GPUs, and datasets as far as the policy shares them."""
+def offer_of(
+    policy: SitePolicySpec | None, cases: Mapping[str, int], devices: Devices | None = None
+) -> FederatedSiteStatusDict:
+    """Return what the hub may know of the site: version, GPUs, devices, and the datasets that the policy shares."""
     datasets, min_cases = (policy.datasets, policy.privacy.min_cases) if policy else ((), 0)
     counted = [
         each.name
         for each in datasets
         if each.share in ("counts", "statistics") and cases.get(each.name, -1) >= each.min_cases(min_cases)
     ]
-    return {
+    offer: FederatedSiteStatusDict = {
         "version": version("fedward"),
         "gpus": policy.gpus.count if policy and policy.gpus else 0,
         "datasets": [each.name for each in datasets if each.share != "none"],
         "cases": {name: cases[name] for name in counted},
     }
+    if devices is not None:
+        offer["devices"] = devices.as_stored()
+    return offer

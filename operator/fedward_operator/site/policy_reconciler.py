@@ -1,4 +1,4 @@
-"""Reconcile a SitePolicy: inspect its datasets in pods without network access, and write its status."""
+"""Reconcile a SitePolicy: inspect its datasets in isolated pods, measure its devices, and write its status."""
 
 from __future__ import annotations
 
@@ -12,14 +12,16 @@ from pydantic import ValidationError
 from fedward_operator import naming, reasons
 from fedward_operator.api import migrations
 from fedward_operator.api.policy import SitePolicySpec
-from fedward_operator.api.policy_status import InspectedDataset, LastStatistics, SharedDataset
+from fedward_operator.api.policy_status import DeviceCheck, InspectedDataset, LastStatistics, SharedDataset
+from fedward_operator.api.site import Devices
 from fedward_operator.conditions import ConditionState, StatusWriter, show_time
 from fedward_operator.kube import kinds
 from fedward_operator.kube.client import ApiError, Client
-from fedward_operator.pods import JobView, with_events
+from fedward_operator.pods import JobView, explain_refusal, with_events
 from fedward_operator.site import resources
 from fedward_operator.site.cache import SiteCaches, SiteSettings
 from fedward_operator.site.decide import RETRY_REFUSED_S
+from fedward_operator.site.devices import ObservedCheck, decide_check, failed_check, offered_devices
 from fedward_operator.site.inspection import ObservedDatasets, basis_of, decide, refused_result
 from fedward_operator.site.isolation import INSPECTION
 from fedward_operator.site.membership import SecretStore
@@ -27,6 +29,7 @@ from fedward_operator.site.network_policies import IsolationGuard, NotIsolatedEr
 from fedward_operator.site.policy_status import (
     build_status,
     datasets_condition,
+    last_check,
     last_results,
     opt_outs_condition,
     ready_condition,
@@ -78,6 +81,13 @@ class PolicyReconciler:
                 shared[dataset.name] = found
         return within_terms(spec, shared, self._now())
 
+    def devices(self, spec: SitePolicySpec | None) -> Devices | None:
+        """Return what the hub may receive about the trainers' hardware under `spec`."""
+        if spec is None:
+            return None
+        (policy,) = self._caches.policies.values()
+        return offered_devices(spec, last_check(policy))
+
     def renewals(self) -> dict[str, str]:
         """Return the code of the hospital's request for each dataset whose statistics were renewed by one."""
         results = (each for policy in self._caches.policies.values() for each in last_results(policy).values())
@@ -92,7 +102,8 @@ class PolicyReconciler:
             return None
         # A policy that is not in force shares nothing. Its statistics are computed again afterwards.
         results = tuple(_unshared(last_results(policy).values()))
-        again_s = None
+        check = last_check(policy)
+        again_s = check_again_s = None
         try:
             spec = SitePolicySpec.model_validate(policy.spec)
         except ValidationError as error:
@@ -104,6 +115,7 @@ class PolicyReconciler:
                 text = "there are several SitePolicies in this namespace; no job runs until only one is left"
                 findings = [ConditionState("Ready", False, reasons.MULTIPLE_SITE_POLICIES, text)]
             else:
+                check, check_again_s = await self._check_devices(policy, spec)
                 results, again_s = await self._inspect(policy, spec)
                 results = _with_shared(spec, results)
                 outdated = "; ".join(migrations.warnings({"spec": policy.spec}))
@@ -112,10 +124,38 @@ class PolicyReconciler:
                 findings.append(opt_outs_condition(offered))
         await self._statistics.store(results)  # before the status, from which they leave
         findings += [self._guard.condition(), self._connection()]
-        status = build_status(policy, findings, self._caches.site_jobs.values(), results, self._now())
+        status = build_status(policy, findings, self._caches.site_jobs.values(), results, self._now(), check)
         about = {"namespace": self._settings.namespace, "name": name, "uid": policy.uid}
         delayed_s = await self._writer.update(about, policy.status, status)
-        return min((each for each in (delayed_s, again_s) if each is not None), default=None)
+        return min((each for each in (delayed_s, again_s, check_again_s) if each is not None), default=None)
+
+    async def _check_devices(self, policy: PolicyView, spec: SitePolicySpec) -> tuple[DeviceCheck | None, float | None]:
+        caches = self._caches
+        jobs = caches.device_checks.values()
+        refusals = [refusal for job in jobs for refusal in caches.refusals.of((job.namespace, job.name))]
+        seen = ObservedCheck(
+            policy=spec,
+            inspect=policy.inspect,
+            before=last_check(policy),
+            jobs=jobs,
+            pods=caches.device_check_pods.values(),
+            has_trainer=any(not job.ended for job in caches.trainers.values()),
+            now=self._now(),
+            not_created=refusals[-1].message if refusals else None,
+        )
+        decision = decide_check(seen)
+        for job in decision.delete:
+            await self._client.delete(kinds.JOB, job.namespace, job.name, job.uid)
+        if not decision.start:
+            return decision.result, decision.again_s
+        try:
+            manifest = resources.device_check_job(policy, spec, seen.basis, self._settings)
+            caches.device_checks.put(await self._client.apply(kinds.JOB, manifest))
+        except ApiError as error:
+            if not error.is_final:
+                raise
+            return failed_check(seen, explain_refusal(error.message).message), None
+        return decision.result, None
 
     async def _inspect(
         self, policy: PolicyView, spec: SitePolicySpec

@@ -10,7 +10,7 @@ from pydantic import ValidationError
 
 from fedward_operator import conditions, naming, reasons
 from fedward_operator.api.policy import Dataset, SitePolicySpec, explain_missing_choice
-from fedward_operator.api.policy_status import InspectedDataset, SitePolicyStatus
+from fedward_operator.api.policy_status import DeviceCheck, InspectedDataset, SitePolicyStatus
 from fedward_operator.api.typed_dicts import SitePolicyStatusDict
 from fedward_operator.conditions import ConditionState
 from fedward_operator.site.inspection import IN_PROGRESS
@@ -99,12 +99,20 @@ def last_results(policy: PolicyView) -> dict[str, InspectedDataset]:
     return results
 
 
+def last_check(policy: PolicyView) -> DeviceCheck | None:
+    try:
+        return DeviceCheck.model_validate(policy.status.get("devices"))
+    except ValidationError:  # also before the first check
+        return None
+
+
 def build_status(
     policy: PolicyView,
     findings: Sequence[ConditionState],
     jobs: Sequence[SiteJobView],
     results: Sequence[InspectedDataset],
     now: datetime,
+    devices: DeviceCheck | None = None,
 ) -> SitePolicyStatusDict:
     states = [job.status.get("state", reasons.PENDING) for job in jobs]
     inactive = ("Refused", reasons.COMPLETED, reasons.FAILED, reasons.SUSPENDED, reasons.WAITING, reasons.PENDING)
@@ -113,6 +121,7 @@ def build_status(
         "running": sum(state not in inactive for state in states),
         "waiting": states.count(reasons.WAITING),
         "datasets": results,
+        "devices": devices,
         "inheritsRules": True,
         "conditions": conditions.join(policy.status.get("conditions") or (), findings, policy.generation, now),
     }

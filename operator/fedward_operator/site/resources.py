@@ -22,12 +22,13 @@ from fedward_operator.conditions import show_time
 from fedward_operator.kube import kinds
 from fedward_operator.manifests import Manifest
 from fedward_operator.pods import TMP, failure_policy, isolation_check, mount, restricted_container, restricted_pod
+from fedward_operator.site import devices
 from fedward_operator.site.admission import Admitted, find_approval
 from fedward_operator.site.cache import SiteSettings
 from fedward_operator.site.decide import FRESH_POD, NEEDS_APPROVAL, restarts_of
 from fedward_operator.site.isolation import INSPECTION, TRAINER, gateway_rule
 from fedward_operator.site.job_tokens import job_token
-from fedward_operator.site.placement import place
+from fedward_operator.site.placement import gpu_resource, place
 from fedward_operator.site.record_claims import claim_name
 from fedward_operator.site.views import PolicyView, SiteJobView
 from fedward_protocol.datasets.cohort import KEY_FILE, key_id
@@ -76,6 +77,8 @@ _MAX_CHECK_CACHE_SIZE = "10Gi"
 _CORES_PER_GPU = 2
 """The CPU cores requested per GPU by default. More might not fit beside the gateway on a node with four cores."""
 _CHECKPOINT_S = 120
+_DEVICE_CHECK_S = 3600
+"""Long enough to start a node and pull the image. A check that hangs in the driver then frees its GPU."""
 _TOKEN_LIFE, _CLOCK_SKEW = timedelta(days=30), timedelta(minutes=5)
 
 
@@ -419,6 +422,28 @@ def inspection_job(
         "template": pod,
     }
     manifest = _owned(kinds.JOB, naming.inspection_job(dataset.name, basis), owner, labels, settings, spec=spec)
+    _enqueue(manifest, policy)
+    return manifest
+
+
+def device_check_job(owner: PolicyView, policy: SitePolicySpec, basis: str, settings: SiteSettings) -> Manifest:
+    """Return the Job that measures a CPU core and one GPU on a trainer's node. It mounts no scans."""
+    container = restricted_container(devices.COMPONENT, settings.trainer_image, ["measure"], [mount("tmp", TMP)])
+    labels = {naming.LABEL_COMPONENT: devices.COMPONENT, naming.LABEL_BASIS: basis}
+    pod = restricted_pod(settings.pod_template, labels, [container], [{"name": "tmp", "emptyDir": {}}])
+    pod["spec"]["terminationGracePeriodSeconds"] = 1  # a trainer may wait for its GPU
+    (container,) = pod["spec"]["containers"]
+    if policy.gpus is None:
+        container["env"] = [{"name": "NVIDIA_VISIBLE_DEVICES", "value": "void"}]
+    else:
+        reserved = container.get("resources") or {}
+        limits = (reserved.get("limits") or {}) | {gpu_resource(policy.gpus): "1"}
+        container["resources"] = reserved | {"limits": limits}
+        if policy.gpus.runtime_class_name:
+            pod["spec"]["runtimeClassName"] = policy.gpus.runtime_class_name
+    place(pod, policy)
+    spec = {"backoffLimit": 0, "activeDeadlineSeconds": _DEVICE_CHECK_S, "template": pod}
+    manifest = _owned(kinds.JOB, f"{devices.COMPONENT}-{basis[:8]}", owner, labels, settings, spec=spec)
     _enqueue(manifest, policy)
     return manifest
 

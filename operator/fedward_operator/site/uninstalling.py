@@ -8,11 +8,11 @@ from fedward_operator.site.cache import WATCHED
 
 
 async def clean_up(client: Client, namespace: str) -> None:
-    """Stop a site's trainers and inspections, and delete the claims with the inspections' thumbnails.
+    """Stop a site's trainers, inspections and checks, and delete the claims with the inspections' thumbnails.
 
     Ended trainers and the trainers' claims stay, so that a site that is installed again resumes its jobs.
     """
-    for name in ("trainers", "inspections", "record_claims"):
+    for name in ("trainers", "inspections", "device_checks", "record_claims"):
         kind, selector = WATCHED[name]
         async for items, _ in client.pages(kind, namespace, selector):
             for item in items:

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from pydantic import ValidationError
 
-from fedward_autoconfig.estimate.costs import GPU, ONE_CORE, trains_only_a_linear_head
+from fedward_autoconfig.estimate.costs import GPU, ONE_CORE, Machine, trains_only_a_linear_head
 from fedward_autoconfig.estimate.phases import Phase, SiteEstimate, estimate_site, job_phases
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
 from fedward_autoconfig.spec.draft import Draft
@@ -26,7 +26,7 @@ _MIN_CHECKED = 32
 
 
 def choose_from_estimate(
-    draft: Draft, pool: CombinedStatistics, task: TaskName, *, shares_machine: bool, cpu_sites: Collection[str]
+    draft: Draft, pool: CombinedStatistics, task: TaskName, *, shares_machine: bool, machines: Mapping[str, Machine]
 ) -> None:
     """Complete a job for which its task's rules have chosen everything else."""
     try:
@@ -36,9 +36,15 @@ def choose_from_estimate(
     if not draft.is_quick:
         _limit_label_check(draft, _estimates(plan, pool, cpu_sites=()))
         plan = _provisional_plan(draft, task)
+    cpu_sites: Collection[str] = [site for site in pool.sites if site in machines and not machines[site].has_gpu]
     if draft.is_quick or trains_only_a_linear_head(plan):
         cpu_sites = pool.sites.keys()
-    if sites := _estimates(plan, pool, cpu_sites):
+    sites = _estimates(plan, pool, cpu_sites)
+    # A measurement only lengthens the deadline, because a fast device may be shared or replaced later.
+    for name, machine in machines.items():
+        if machine.is_measured and name in pool.sites and (found := estimate_site(plan, pool.sites[name], machine)):
+            sites.append(found)
+    if sites:
         _choose_deadline(draft, sites, "CPU core" if cpu_sites else "GPU", shares_machine=shares_machine)
 
 

@@ -53,9 +53,9 @@ _BACKBONE_S = 0.2
 _BACKBONE_PIXELS = 224**2
 _GPU_SPEEDUP = 20
 """How many times faster than one core a GPU is assumed to compute frozen features."""
-_USUAL_STEP_WORK = 1.2e12
+USUAL_STEP_WORK = 1.2e12
 """The work of a step that fills the default 8 GiB, and takes `ASSUMED_STEP_S`. A larger one takes longer."""
-ASSUMED_CORE_STEP_S = _USUAL_STEP_WORK / _WORK_PER_SECOND
+ASSUMED_CORE_STEP_S = USUAL_STEP_WORK / _WORK_PER_SECOND
 """The assumed seconds of that step on one CPU core."""
 _MIN_FRACTION = 0.01
 """The lowest assumed share of non-zero voxels in a scan. The statistics round a smaller share to 0."""
@@ -77,6 +77,7 @@ class Machine:
         core_step_s, gpu_step_s: The measured seconds of a step that fills the default 8 GiB, on one whole core and on
             the GPU. None stands for the assumed speed.
         gpu_memory_gib: None if it is unknown.
+        mobilenet_step_s: The measured seconds of as much arithmetic in a MobileNet, on one whole core.
     """
 
     has_gpu: bool
@@ -85,6 +86,7 @@ class Machine:
     core_step_s: float | None = None
     gpu_step_s: float | None = None
     gpu_memory_gib: int | None = None
+    mobilenet_step_s: float | None = None
 
     @property
     def is_measured(self) -> bool:
@@ -95,6 +97,11 @@ class Machine:
     def core_speed(self) -> float:
         """How many times faster than assumed a whole core is."""
         return ASSUMED_CORE_STEP_S / (self.core_step_s or ASSUMED_CORE_STEP_S)
+
+    @property
+    def mobilenet_slowdown(self) -> float:
+        """How many times longer than in a DynUNet a core takes for the same arithmetic in a MobileNet."""
+        return self.mobilenet_step_s / self.core_step_s if self.mobilenet_step_s and self.core_step_s else 1
 
     @property
     def gpu_speed(self) -> float:
@@ -123,12 +130,17 @@ ONE_CORE = Machine(has_gpu=False, cores=1)
 
 @dataclass(frozen=True, slots=True)
 class Costs:
-    """The seconds of a training step, and of preprocessing, scoring and checking the labels of one case."""
+    """The seconds of a training step, and of preprocessing, scoring and checking the labels of one case.
+
+    Attributes:
+        thread_speed: As `Machine.thread_speed`, at which a trainer's processes start.
+    """
 
     step_s: float
     preparation_s: float
     scoring_s: float
     label_check_s: float
+    thread_speed: float = 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,28 +162,32 @@ def site_costs(plan: Plan, site: Statistics, machine: Machine) -> Costs | None:
     sample_s = _segmentation_seconds(plan, site) if _segments(plan) else _classification_seconds(plan, site)
     if sample_s is None and not machine.has_gpu:
         return None
+    row = plan.model.network_row
+    if sample_s and not machine.has_gpu and row.is_depthwise:
+        sample_s *= machine.mobilenet_slowdown
     footprint = case_footprint(plan, site)
     preparation_s = footprint.cpu_s / (machine.core_speed * machine.scans_at_once(footprint))
     if sample_s is not None and trains_only_a_linear_head(plan):
         features_s = sample_s / (_GPU_SPEEDUP * machine.gpu_speed if machine.has_gpu else machine.speedup)
         scoring_s = features_s if plan.model.is_probe else 0  # a classifier keeps the features of all cases
-        return Costs(0, preparation_s + features_s, scoring_s, scoring_s)
+        return Costs(0, preparation_s + features_s, scoring_s, scoring_s, machine.thread_speed)
 
     batch_s = plan.training.batch_size * (sample_s or 0)
     if machine.has_gpu:
-        batch_s = ASSUMED_STEP_S * max(1.0, batch_s * _WORK_PER_SECOND / _USUAL_STEP_WORK) / machine.gpu_speed
+        batch_s = ASSUMED_STEP_S * max(1.0, batch_s * _WORK_PER_SECOND / USUAL_STEP_WORK) / machine.gpu_speed
     else:
         batch_s /= machine.speedup
     step_s = batch_s
-    if plan.training.optimizer.name == "Muon" and not machine.has_gpu and not plan.model.network_row.fits_stages:
+    if plan.training.optimizer.name == "Muon" and not machine.has_gpu and not row.fits_stages:
         step_s += _MUON_STEP_S / machine.speedup
 
     crop_s = PREDICTION_SHARE * batch_s / plan.training.batch_size
     if not _segments(plan) or len(plan.training.patch) != len(site.spacing):
-        return Costs(step_s, preparation_s, crop_s, crop_s)
+        return Costs(step_s, preparation_s, crop_s, crop_s, machine.thread_speed)
     is_fitted = bool(plan.training.fit_windows)
     scoring_s = _segmenting_seconds(plan, site, machine, scoring_passes(plan) * crop_s, is_fitted=is_fitted)
-    return Costs(step_s, preparation_s, scoring_s, _segmenting_seconds(plan, site, machine, crop_s, is_fitted=True))
+    label_check_s = _segmenting_seconds(plan, site, machine, crop_s, is_fitted=True)
+    return Costs(step_s, preparation_s, scoring_s, label_check_s, machine.thread_speed)
 
 
 def case_footprint(plan: Plan, site: Statistics | DatasetSize, *, is_large: bool = False) -> Footprint:

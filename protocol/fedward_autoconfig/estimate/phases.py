@@ -83,7 +83,7 @@ class SiteEstimate:
         plan, cases, costs = self.plan, self.cases, self.costs
         validated = self._trainings * plan.validations * cases.sampled + finally_validated(plan, cases)
         return {
-            Phase.PREPROCESSING: _START_S + cases.total * costs.preparation_s,
+            Phase.PREPROCESSING: _START_S / costs.thread_speed + cases.total * costs.preparation_s,
             Phase.TRAINING: self._trainings * self._rounds * self.round_training_s,
             Phase.TRANSFERS: transfer_seconds(self.traffic_bytes),
             Phase.VALIDATION: validated * costs.scoring_s,

@@ -108,6 +108,7 @@ class BuiltInNetwork:
         has_deep_supervision: Whether the argument `deep_supervision` adds the heads of `plan/deep_supervision.py`.
         has_instance_norm: Whether the network normalises each instance, unless its argument `norm_name` differs.
         takes_image_size: Whether the argument `img_size` must be the patch.
+        is_depthwise: Whether it has a MobileNet's convolutions, whose speed on a CPU sites measure separately.
         gains_from_bfloat16: Whether mixed precision makes a step faster on a CPU.
         gains_from_channels_last: Whether its kernels should have their channels last on a CPU. That layout does not
             allow the views that some networks take of their feature maps.
@@ -137,6 +138,7 @@ class BuiltInNetwork:
     has_deep_supervision: bool = False
     has_instance_norm: bool = False
     takes_image_size: bool = False
+    is_depthwise: bool = False
     gains_from_bfloat16: bool = True
     gains_from_channels_last: bool = False
     other_batch_norms: tuple[str, ...] = ()

@@ -53,6 +53,7 @@ _ROWS = (
             known_by=("encoder.bn1.unit", "encoder.conv_stem.weight"),
         ),
         tuning=Tuning(encoder_rate=2e-3, muon_work=1e12, other_work=1.6e12),
+        is_depthwise=True,
         gains_from_bfloat16=False,
     ),
     BuiltInNetwork(
@@ -125,6 +126,7 @@ _ROWS = (
         module="fedward_imaging.classification.mobilenet_backbone",
         weights=MOBILENET_V3,
         most_weights=2_000_000,
+        is_depthwise=True,
         whole_backbone=WholeBackbone(
             class_name="MobileNetBackbone", learning_rate=2e-3, megabytes_per_picture=60, smallest_side=32
         ),

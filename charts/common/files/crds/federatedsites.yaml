@@ -122,6 +122,11 @@ spec:
                         description: A step of the default plan on one core, as a class
                         minimum: 0.001
                         maximum: 1000000.0
+                      mobileNetSeconds:
+                        type: number
+                        description: As much arithmetic in a MobileNet, as a class
+                        minimum: 0.001
+                        maximum: 1000000.0
                   gpu:
                     type: object
                     description: The GPU

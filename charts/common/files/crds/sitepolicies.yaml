@@ -1596,6 +1596,76 @@ spec:
                           type: string
                           description: Time of the first inspection that found this content
                           pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?Z$
+              devices:
+                type: object
+                description: The measured speed and memory of the trainers' hardware
+                required:
+                - basis
+                - hardware
+                - checkedAt
+                properties:
+                  basis:
+                    type: string
+                    description: Digest of the hardware, the limits and the request
+                    maxLength: 32
+                  hardware:
+                    type: string
+                    description: Digest of the settings that choose nodes and GPUs
+                    maxLength: 32
+                  checkedAt:
+                    type: string
+                    description: Time of the last check
+                    pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?Z$
+                  measured:
+                    type: object
+                    description: What the hub receives, with limits.cpu as the cores if set
+                    properties:
+                      cpu:
+                        type: object
+                        description: The CPU
+                        required:
+                        - cores
+                        - stepSeconds
+                        properties:
+                          cores:
+                            type: number
+                            description: The policy's limit, or else the cores of the node
+                            maximum: 4096
+                            minimum: 0
+                            exclusiveMinimum: true
+                          stepSeconds:
+                            type: number
+                            description: A step of the default plan on one core, as a class
+                            minimum: 0.001
+                            maximum: 1000000.0
+                          mobileNetSeconds:
+                            type: number
+                            description: As much arithmetic in a MobileNet, as a class
+                            minimum: 0.001
+                            maximum: 1000000.0
+                      gpu:
+                        type: object
+                        description: The GPU
+                        required:
+                        - memoryGibibytes
+                        properties:
+                          memoryGibibytes:
+                            type: integer
+                            description: Its memory, rounded
+                            minimum: 0
+                            maximum: 4096
+                          stepSeconds:
+                            type: number
+                            description: A step of the default plan, as a class
+                            minimum: 0.001
+                            maximum: 1000000.0
+                  wasSlower:
+                    type: boolean
+                    description: The last check was slower; the next one decides the classes
+                  message:
+                    type: string
+                    description: Why the last check is incomplete
+                    maxLength: 2048
               inheritsRules:
                 type: boolean
                 description: 'Always true: datasets inherit single rules'

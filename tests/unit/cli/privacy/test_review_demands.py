@@ -1,16 +1,20 @@
 """A review shows everything that a job asks of the hospital's cluster."""
 
+import re
 from copy import deepcopy
 
 import pytest
 from tests.unit.cli.privacy.review_subjects import subject
+from tests.unit.operator.made_up_statistics import statistics
 from tests.unit.operator.site.conftest import plan_for, policy, resource, site_job
 
 from fedward_cli.study.pages import as_text
 from fedward_cli.study.review import review
 from fedward_cli.study.subject import of_site_job
-from fedward_operator.api.job import SiteJobSpec
-from fedward_protocol.plan import Model, Script
+from fedward_operator.api.job import Resources, SiteJobSpec
+from fedward_operator.api.policy_status import InspectedDataset, SharedDataset
+from fedward_operator.api.site import Devices, MeasuredCpu, MeasuredGpu
+from fedward_protocol.plan import Model, Network, Script, Training
 
 SCHEMA = SiteJobSpec.model_json_schema()
 PROGRAM = plan_for(model=Model(script=Script(files={"train.py": "pass"})))
@@ -76,3 +80,23 @@ def test_the_review_says_whether_a_priority_is_granted(allowed, is_ignored):
     assert ("ignores" in dict(found.facts)["Placement"]) == is_ignored
     assert "urgent" in dict(found.facts)["Differences"]
     assert "Placement" in as_text(found, is_short=True)
+
+
+@pytest.mark.parametrize(("gib", "is_warned"), [(5, True), (24, False)])
+def test_a_hospital_is_warned_of_a_step_that_its_gpu_cannot_hold(gib, is_warned):
+    plan = plan_for(model=Model(network=Network(name="DynUNet")), training=Training(patch=(128,) * 3, batch_size=2))
+    devices = Devices(gpu=MeasuredGpu(memory_gibibytes=gib))
+    job = subject(plan, policy(gpus={}), resources=Resources(gpu={"count": 1}), devices=devices)
+    assert ("your GPU has" in as_text(review(job))) == is_warned
+
+
+def test_the_hospitals_work_is_estimated_at_its_measured_speed():
+    plan = plan_for(model=Model(network=Network(name="DynUNet")), training=Training(patch=(128,) * 3, local_steps=100))
+    shared = SharedDataset(name="brats", statistics=statistics())
+    inspected = InspectedDataset(name="brats", basis="0" * 32, shared=shared)
+
+    def hours(cores):
+        job = subject(plan, inspected=inspected, devices=Devices(cpu=MeasuredCpu(cores=cores, step_seconds=10)))
+        return int(re.search(r"measured speed: (\d+) hours", str(review(job).facts))[1])
+
+    assert hours(0.025) == pytest.approx(4 * hours(0.1), rel=0.15)

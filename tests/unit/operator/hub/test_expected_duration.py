@@ -1,5 +1,7 @@
 """A job's status says how long it takes, and names a site that needs a GPU."""
 
+import re
+
 import pytest
 from tests.unit.operator.hub.factories import REFUSED, RUNNING, SITES, SimulatedJob, progress, site_jobs, spec
 from tests.unit.operator.hub.simulated_hub import Hub, join, settle, sharing
@@ -10,6 +12,9 @@ from fedward_cli.terminal.view import Lines
 from fedward_operator.conditions import find
 
 FIXED_STEPS = {"training": {"localSteps": 100}}
+LARGE_SCANS = statistics(extent=(240.0, 240.0, 160.0))
+ON_GPUS = {"resources": {"gpu": {"count": 1}}}
+SLICE = {"gpu": {"memoryGibibytes": 5, "stepSeconds": 1.6}}
 
 
 async def planned(auto, gpu, gpus_at_east):
@@ -108,7 +113,7 @@ async def status_with(devices_at_east, **fields):
     """Return the status of an automatic job at equal sites, of which only east has measured its devices."""
     hub = Hub()
     for site in SITES:
-        join(hub, site, sharing(statistics(cases=115)), gpus=1, devices=devices_at_east if site == "east" else None)
+        join(hub, site, sharing(LARGE_SCANS), gpus=1, devices=devices_at_east if site == "east" else None)
     assert await settle(hub, spec(**{"model": {"auto": {}}, "rounds": {}} | fields))
     return hub.api.status
 
@@ -124,10 +129,59 @@ async def test_a_quarter_of_a_core_trains_and_scores_four_times_as_long():
         assert quarter[phase] == pytest.approx(4 * whole[phase], rel=0.05)
 
 
+@pytest.mark.parametrize(("network", "factor"), [("MobileNetUNet", 3), ("DynUNet", 1)])
+async def test_a_cpu_that_is_slow_at_a_mobilenet_lengthens_only_its_steps(network, factor):
+    async def training_s(mobilenet_s):
+        cpu = {"cores": 1, "stepSeconds": 400, "mobileNetSeconds": mobilenet_s}
+        training = {"localSteps": 100, "optimizer": {"name": "AdamW"}}
+        status = await status_with({"cpu": cpu}, model={"auto": {}, "network": {"name": network}}, training=training)
+        return status["duration"]["phases"]["training"]
+
+    assert await training_s(1200) == pytest.approx(factor * await training_s(400), rel=0.05)
+
+
 async def test_a_gpu_that_was_measured_as_slow_limits_the_job():
-    on_gpus = FIXED_STEPS | {"resources": {"gpu": {"count": 1}}}
+    on_gpus = FIXED_STEPS | ON_GPUS
     assumed = (await status_with(None, **on_gpus))["duration"]
     slow = (await status_with({"gpu": {"memoryGibibytes": 15, "stepSeconds": 1}}, **on_gpus))["duration"]
 
     assert slow["slowestSite"] == "east"
     assert slow["phases"]["training"] == pytest.approx(5 * assumed["phases"]["training"], rel=0.02)
+
+
+async def test_an_automatic_job_reaches_no_site_until_its_step_fits_every_gpu():
+    hub = Hub()
+    for site in SITES:
+        join(hub, site, sharing(LARGE_SCANS), gpus=1, devices=SLICE if site == "east" else None)
+
+    assert not await settle(hub, spec(model={"auto": {}}, rounds={}, **ON_GPUS))
+
+    admitted = find(hub.api.status["conditions"], "Admitted")
+    assert admitted["reason"] == "GpuTooSmall"
+    assert "east (5 GiB)" in admitted["message"]
+    advised = re.search(r"model.auto.memory: (\w+)", admitted["message"])[1]
+    assert await status_with(SLICE, model={"auto": {"memory": advised}}, **ON_GPUS)
+
+
+async def test_a_job_with_its_own_settings_is_warned_of_a_small_gpu():
+    large = {"model": {"network": {"name": "DynUNet"}}, "training": {"patch": [128] * 3, "batchSize": 4}}
+    status = await status_with(SLICE, rounds={"count": 3}, **large, **ON_GPUS)
+    assert "east (5 GiB)" in find(status["conditions"], "SettingsChecked")["message"]
+
+
+async def test_a_slow_gpu_lengthens_the_deadline_and_a_fast_one_leaves_it():
+    async def hours(step_s):
+        devices = {"gpu": {"memoryGibibytes": 15, "stepSeconds": step_s}}
+        choices = (await status_with(devices, training={"localSteps": 2000}, **ON_GPUS))["choices"]
+        return next(int(each["value"].rstrip("h")) for each in choices if each["field"] == "rounds.deadline")
+
+    assert await hours(0.02) == await hours(None) < await hours(1)
+
+
+@pytest.mark.parametrize(("step_s", "is_named"), [(0.2, False), (2, True)])
+async def test_a_site_that_is_too_slow_for_the_jobs_own_deadline_is_named(step_s, is_named):
+    devices = {"gpu": {"memoryGibibytes": 15, "stepSeconds": step_s}}
+    rounds = {"deadline": "1m", "quorum": 2}
+    status = await status_with(devices, rounds=rounds, **FIXED_STEPS, **ON_GPUS)
+    checked = find(status["conditions"], "SettingsChecked") or {}
+    assert ("east may miss" in checked.get("message", "")) == is_named
