@@ -290,7 +290,7 @@ def test_every_pod_is_admitted_with_prescribed_ids_a_quota_for_limits_and_a_requ
 ) -> None:
     pods = jobs.all_pods(part, VALUES_OF[part] | ids)
 
-    assert len(pods) == 5
+    assert len(pods) == {"hub": 5, "site": 6}[part]
     for name, template in pods.items():
         assert rejection(locked, name, template, "locked") == "", name
 
