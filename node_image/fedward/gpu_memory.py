@@ -26,13 +26,18 @@ class Shortage:
         device: the GPU's index.
         total: its size; 0 if it could not be measured, as on a GPU without room for the program's CUDA context.
         available: what the program held, and what was still free.
-        needed: what the program needs at least.
+        needed: what the program held, and the allocation that has failed; 0 if that allocation is unknown.
     """
 
     device: int
     total: int = 0
     available: int = 0
     needed: int = 0
+
+    @property
+    def has_passed(self) -> bool:
+        """Whether another program has made room between the failure and its measurement."""
+        return 0 < self.needed <= self.available - FULL_NBYTES
 
 
 class _Allocations:
@@ -75,10 +80,10 @@ def find_shortage(error: BaseException) -> Shortage | None:
     causes = _causes(error)
     if torch is None:
         return Shortage(0) if any(map(_lacks_context, causes)) else None
-    if not any(isinstance(cause, RuntimeError) for cause in causes):
-        return None
-
     is_certain = any(isinstance(cause, torch.cuda.OutOfMemoryError) for cause in causes)
+    if not (is_certain or isinstance(causes[-1], RuntimeError)):
+        return None  # MONAI wraps every error in a RuntimeError, also that of an unreadable scan
+
     device, requested = 0, 0
     try:
         device = torch.cuda.current_device()
@@ -90,7 +95,7 @@ def find_shortage(error: BaseException) -> Shortage | None:
     if not (is_certain or free < FULL_NBYTES or _retries(torch) > _allocations.earlier_retries):
         return None
     held = torch.cuda.memory_reserved(device)
-    return Shortage(device, total, available=held + free, needed=held + (requested or free))
+    return Shortage(device, total, available=held + free, needed=held + requested if requested else 0)
 
 
 def _torch_with_cuda() -> Any:

@@ -1,6 +1,7 @@
 """A GPU that another process fills is waited for, and one that is too small is refused."""
 
 import asyncio
+import itertools
 import subprocess
 import sys
 from contextlib import asynccontextmanager, contextmanager
@@ -8,15 +9,20 @@ from contextlib import asynccontextmanager, contextmanager
 import pytest
 from tests.process.started_programs import SMALL, round_of, started
 from tests.unit.cli.scans import write_site
+from tests.unit.cli.trained_models import organ_plan
 
+from fedward.gpu_memory import Shortage, find_shortage
+from fedward_autoconfig.segmentation.step_memory import step_memory_gib
 from fedward_cli.records import read_result
-from fedward_node.trainer.busy_gpu import GpuWait
+from fedward_node.trainer.busy_gpu import GpuWait, measure
 from fedward_node.trainer.gpu import require_allocated_gpus
+from fedward_protocol.plan import Model, Script
 from fedward_protocol.reasons import RefusedError
 
 pytestmark = [pytest.mark.gpu, pytest.mark.torch, pytest.mark.usefixtures("cuda"), pytest.mark.timeout(900)]
 
 GIB = 2**30
+SCRIPT = organ_plan().model_copy(update={"model": Model(script=Script(files={"train.py": "pass"}))})
 NEIGHBOUR = """
 import sys, torch
 
@@ -107,6 +113,69 @@ async def test_a_program_gives_up_and_sooner_beside_other_local_sites(nsites, se
 
     assert raised.value.reason == "GpuOutOfMemory"
     assert reports == [True, False]
+
+
+async def test_a_built_in_task_gives_up_beside_other_local_sites(cuda, monkeypatch):
+    monkeypatch.setenv("FEDWARD_GPU_SITES", "2")
+    shortage = Shortage(0, cuda.mem_get_info()[1], available=GIB, needed=2 * GIB)
+    wait = GpuWait(clock=iter([0, 600]).__next__)
+    with neighbour(GIB) as free:
+        wait.report = lambda _: free()
+        with pytest.raises(RefusedError) as raised:
+            await wait.after_failure(shortage, organ_plan(), is_fresh=True)
+
+    assert raised.value.reason == "GpuOutOfMemory"
+
+
+async def test_a_program_is_not_started_again_and_again_in_the_same_free_memory():
+    wait = GpuWait(clock=itertools.count(step=30_000).__next__)  # the day is over after two pauses
+    with neighbour(3 * GIB):
+        memory = await measure(0)
+        # cuDNN and cuBLAS take memory in a program, but not in the process that measures.
+        shortage = Shortage(0, memory.total, available=memory.free - GIB // 2, needed=memory.free - GIB // 4)
+        assert await wait.after_failure(shortage, SCRIPT, is_fresh=True)
+        with pytest.raises(RefusedError):
+            await wait.after_failure(shortage, SCRIPT, is_fresh=True)
+
+
+async def test_a_step_that_is_planned_for_about_the_gpus_size_is_not_refused_while_others_hold_it():
+    plan = organ_plan(patch=[256, 256, 256], batchSize=4)
+    total = int(0.96 * step_memory_gib(plan) * GIB)  # a GPU of "8 GB" has about 7.7 GiB
+    shortage = Shortage(0, total, available=total // 8, needed=total // 4)
+    await GpuWait().after_failure(shortage, plan, is_fresh=True)
+
+
+async def test_a_gpu_that_was_freed_just_after_the_failure_is_tried_again(cuda):
+    total = cuda.mem_get_info()[1]
+    shortage = Shortage(0, total, available=total - GIB // 2, needed=GIB)
+    wait = GpuWait(clock=itertools.count(step=50_000).__next__)  # the day is over after one pause
+    with neighbour(3 * GIB):
+        assert await wait.after_failure(shortage, SCRIPT, is_fresh=True)
+
+
+async def test_a_share_that_is_too_small_is_named_without_the_free_memory_beyond_it(cuda, monkeypatch):
+    import torch
+
+    monkeypatch.setenv("FEDWARD_GPU_MEMORY_BYTES", str(GIB))
+    with pytest.raises(torch.OutOfMemoryError):
+        torch.empty(2**44, dtype=torch.uint8, device="cuda")
+    shortage = find_shortage(RuntimeError("FIND was unable to find an engine to execute this computation"))
+
+    with pytest.raises(RefusedError, match=r"needs more than 1\.0 GiB"):
+        await GpuWait().after_failure(shortage, organ_plan(), is_fresh=True)
+
+
+def test_a_wrapped_error_is_blamed_on_the_gpu_only_if_its_cause_can_be_the_gpu():
+    import torch
+
+    with pytest.raises(torch.OutOfMemoryError) as full:  # as in cuDNN's search, which recovers from it
+        torch.empty(2**44, dtype=torch.uint8, device="cuda")
+    wrapped = RuntimeError("applying transform")  # as MONAI raises it
+
+    wrapped.__cause__ = full.value
+    assert find_shortage(wrapped) is not None
+    wrapped.__cause__ = EOFError("a truncated scan")
+    assert find_shortage(wrapped) is None
 
 
 async def test_a_bug_on_a_shared_gpu_is_not_waited_for(tmp_path):

@@ -186,15 +186,14 @@ def gpu_variables(plan: Plan, locks: Path | None = None) -> dict[str, dict[str, 
         variables[site][VISIBLE_GPUS] = names
     for site, limit in memory_limits(plan).items():
         variables[site][GPU_MEMORY_BYTES] = str(limit)
-    if plan.model.script:
-        # No limit holds a script to its share, so its trainer has to consider that the other sites fill the GPU.
-        cards = site_cards(plan)
-        nsites = Counter(cards.values())
-        for site, card in cards.items():
-            if nsites[card] > 1:
-                variables[site][GPU_SITES] = str(nsites[card])
+    # The other sites can fill a GPU despite their limits, which do not count the memory of CUDA's libraries.
+    cards = site_cards(plan)
+    nsites = Counter(cards.values())
+    for site, card in cards.items():
+        if nsites[card] > 1:
+            variables[site][GPU_SITES] = str(nsites[card])
     if locks and takes_turns(plan):
-        for site, card in site_cards(plan).items():
+        for site, card in cards.items():
             variables[site][GPU_LOCK] = str(locks.absolute() / f".gpu-{gpus().index(card)}.lock")
     return variables
 

@@ -22,10 +22,14 @@ from fedward_protocol.reasons import Reason, RefusedError
 _GIB = 2**30
 _MIN_FREE_NBYTES = _GIB
 """With less free memory, starting a program or the check of the GPU is not worth a try."""
-_PROGRAM_PATIENCE_S = 86_400.0
-"""How long a script or a bundle waits. Its need is unknown, and a bug may make it larger than any GPU."""
+_LIBRARIES_NBYTES = _GIB
+"""The most that cuDNN and cuBLAS take in a program, and therefore not in the process that measures the free memory."""
+_ESTIMATE_MARGIN = 1.25
+"""A step's estimate alone refuses a GPU only if it is so many times larger. One of "8 GB" has less than 8 GiB."""
+_PATIENCE_S = 86_400.0
+"""How long a script or a bundle waits, whose need may exceed any GPU, and any site beside other local sites."""
 _SIBLING_PATIENCE_S = 600.0
-"""How long a script waits before its first result, if other sites of its local run use its GPU.
+"""How long a site waits before its first result, if other sites of its local run use its GPU.
 
 They may be the ones that hold the memory, and they keep it until the run ends.
 """
@@ -67,8 +71,8 @@ def _too_small(shortage: Shortage, plan: Plan) -> RefusedError | None:
     """Return the refusal of a GPU that would not suffice even without other programs; None if it may."""
     size = _share(shortage.total)
     estimated = (step_memory_gib(plan) or 0) * _GIB
-    was_alone = shortage.available >= _capacity(shortage.total)
-    if not (was_alone or shortage.needed > size or estimated > shortage.total):
+    was_alone = shortage.available >= _capacity(shortage.total) and not shortage.has_passed
+    if not (was_alone or shortage.needed > size or estimated > _ESTIMATE_MARGIN * shortage.total):
         return None
     least = max(shortage.needed, size)
     needs = f"about {_gib(estimated)}" if estimated > least else f"more than {_gib(least)}"
@@ -130,7 +134,7 @@ class GpuWait:
             Whether other programs hold the GPU. If not, the failure counts as a crash.
 
         Raises:
-            RefusedError: the GPU is too small, or a script or a bundle has waited for too long.
+            RefusedError: the GPU is too small, or the wait has taken too long.
         """
         is_measured = shortage.total > 0
         if is_measured and is_fresh and (refused := _too_small(shortage, plan)):
@@ -142,8 +146,14 @@ class GpuWait:
             return False  # a bug, such as an index out of bounds, also leaves CUDA unable to measure
 
         needed = _MIN_FREE_NBYTES
-        if is_fresh:
-            needed = max(needed, shortage.needed, shortage.available + FULL_NBYTES)
+        if is_fresh and shortage.has_passed:
+            needed = max(needed, shortage.needed)
+        elif is_fresh:
+            too_little = shortage.available
+            if self._failures:
+                # What is free now has not sufficed. Each further start would only take it from the other programs.
+                too_little = max(too_little, min(memory.free, shortage.available + _LIBRARIES_NBYTES))
+            needed = max(needed, shortage.needed, too_little + FULL_NBYTES)
         if self._failed_at is None:
             self._failed_at = self._clock()
         self._failures += 1
@@ -151,13 +161,13 @@ class GpuWait:
         return True
 
     def _patience_s(self, plan: Plan) -> float:
-        if plan.model.is_built_in:
-            return math.inf
         has_siblings = (read_variable(GPU_SITES) or 1) > 1
-        return _SIBLING_PATIENCE_S if has_siblings and not self._has_result else _PROGRAM_PATIENCE_S
+        if has_siblings:
+            return _PATIENCE_S if self._has_result else _SIBLING_PATIENCE_S
+        return math.inf if plan.model.is_built_in else _PATIENCE_S
 
     async def _wait(self, device: int, memory: Memory, needed: int, until: float) -> None:
-        """Pause at least once, and then until `needed` bytes are free or the GPU can no longer be measured."""
+        """Pause until `needed` bytes are free or the GPU can no longer be measured; refuse at the time `until`."""
         _log.warning(
             "waiting for the GPU, whose memory other programs hold: %s of %s are free, and the job needs at least %s",
             *map(_gib, (memory.free, memory.total, needed)),

@@ -202,7 +202,7 @@ def test_the_trainers_of_a_script_get_the_number_of_sites_on_their_gpu(install_c
 def test_only_sites_that_share_a_card_are_held_to_a_part_of_it(install_cards):
     install_cards([6 * GIB, 8 * GIB])
     plan = models.organ_plan().model_copy(update={"sites": ("a", "b", "c")})
-    shared = {"CUDA_VISIBLE_DEVICES": "0,1", "FEDWARD_GPU_MEMORY_BYTES": str(5 * GIB // 2)}
+    shared = {"CUDA_VISIBLE_DEVICES": "0,1", "FEDWARD_GPU_MEMORY_BYTES": str(5 * GIB // 2), "FEDWARD_GPU_SITES": "2"}
     assert machine.gpu_variables(plan) == {"a": shared, "b": {"CUDA_VISIBLE_DEVICES": "1,0"}, "c": shared}
     assert "2.5 GiB" in announcement(plan)
 
