@@ -57,6 +57,7 @@ STUDIES = {
     "heart-small": Study("heart", "quick", 12, ["none"], {**SMALL_GRIDS["heart"], "training.localEpochs": 3}),
     "heart": Study("heart", "full", 20, ["12", "none"]),
     "glioblastoma": Study("glioblastoma", "full", 16, ["012", "0", "none"]),
+    "breast-ultrasound": Study("breast-ultrasound", "full", 16, ["01", "0"]),
     "head-neck": Study("head-neck", "quick", 32, ["none"]),
     "one-parotid": Study("head-neck", "quick", 32, ["0", "none"], {"data.regions": {"gland": ["LeftParotid"]}}),
     "one-ventricle": Study("heart", "quick", 36, ["0", "none"], {"data.regions": {"cavity": ["right_ventricle"]}}),
@@ -104,24 +105,26 @@ def _scores(source: Path, out: Path, name: str, mirror: str, seed: int) -> dict[
             scratch = Path(folder)
             data = with_patients(source / study.folder, scratch)
             hospitals = [data] if (data / "dataset.json").exists() else sorted(data.glob("*/"))
-            plan = _plan(study, hospitals, [int(axis) for axis in mirror if axis.isdigit()], seed)
+            axes = [int(axis) for axis in mirror if axis.isdigit()]
+            plan = plan_of(study, hospitals, {"training.mirror": axes, "seed": seed})
             splits = [load_cases([each], plan, 1, scratch) for each in hospitals]
             device = "cuda" if torch.cuda.is_available() else "cpu"
             network = federate(plan, [split.training for split in splits], scratch, device)
             patients = defaultdict(list)
             for number, split in enumerate(splits):
                 for item, (_, patient) in zip(split.validation, split.names[Split.VALIDATION], strict=True):
-                    patients[number, patient].append(_dice_by_rule(network, item, plan))
+                    patients[number, patient].append(dice_by_rule(network, item, plan))
         scores = {rule: [fmean(case[rule] for case in cases) for cases in patients.values()] for rule in SHARES}
         path.write_text(json.dumps(scores))
     return dict(json.loads(path.read_text()))
 
 
-def _plan(study: Study, hospitals: Sequence[Path], mirror: list[int], seed: int) -> Plan:
+def plan_of(study: Study, hospitals: Sequence[Path], settings: Mapping[str, object]) -> Plan:
+    """Return the automatic plan of a study, with these further settings."""
     sites = {each.name: survey(each, min_cases=1).statistics for each in hospitals}
     draft = Draft({"data": {"dataset": "data"}, "sites": {"names": list(sites)}}, study.effort)
-    own = {"model.auto": {"effort": study.effort}, "rounds.count": study.rounds, "training.mirror": mirror}
-    for path, value in {**_COMMON, **own, "seed": seed, **study.settings}.items():
+    own = {"model.auto": {"effort": study.effort}, "rounds.count": study.rounds}
+    for path, value in {**_COMMON, **own, **settings, **study.settings}.items():
         draft.overwrite(path, value, reason="")
     metadata = {"name": "mirroring", "namespace": "bench", "uid": "0123456789"}
     document = {"apiVersion": "fedward.io/v1alpha1", "kind": "FederatedJob", "metadata": metadata, "spec": draft.spec}
@@ -129,7 +132,7 @@ def _plan(study: Study, hospitals: Sequence[Path], mirror: list[int], seed: int)
     return resolve(job, {name: {} for name in sites}, None, "example.org")
 
 
-def _dice_by_rule(network: torch.nn.Module, item: Item, plan: Plan) -> dict[str, float]:
+def dice_by_rule(network: torch.nn.Module, item: Item, plan: Plan) -> dict[str, float]:
     """Return a case's mean Dice over the regions that it has, with each rule applied to all of them."""
     case = item()
     found = segment_without_postprocessing(network, case["image"], case["origin"], plan)

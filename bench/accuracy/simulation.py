@@ -15,6 +15,7 @@ from fedward_imaging.training.checkpoint import Checkpoint
 from fedward_imaging.training.layers import repair_variances
 from fedward_node.gateway.updates import filters
 from fedward_protocol.healthy_sites import limit_weights
+from fedward_protocol.normalisation import is_statistic
 from fedward_protocol.plan import FedAvgM, NormClip, Plan, seed_of
 from fedward_protocol.tensors import TensorFile, Values, write_tensors
 from fedward_server.aggregation import Update, aggregate, initial_moments
@@ -49,15 +50,26 @@ class _Change:
         return self.tensors[name].reshape(-1)[start:stop]
 
 
-def federate(plan: Plan, sites: Sequence[Sequence[Item]], scratch: Path, device: str = "cpu") -> torch.nn.Module:
+@dataclass(frozen=True)
+class Effort:
+    """A site's own steps in a round, and the factor on its update."""
+
+    steps: int
+    factor: float = 1.0
+
+
+def federate(
+    plan: Plan, sites: Sequence[Sequence[Item]], scratch: Path, device: str = "cpu", efforts: Sequence[Effort] = ()
+) -> torch.nn.Module:
     """Train on each site's cases as the plan says, and return the last round's model.
 
     There are no gateways, so the encoding and the masks are left out, and the only possible filter is `normClip`.
     """
     network = start(plan, scratch).to(device)
     named = {f"site-{place}": cases for place, cases in enumerate(sites)}
+    by_site = dict(zip(named, efforts, strict=False))
     for number in range(1, plan.rounds.count + 1):
-        train_round(network, plan, named, number, scratch, scratch)
+        train_round(network, plan, named, number, scratch, scratch, efforts=by_site)
     return load_model(network, scratch)
 
 
@@ -79,11 +91,12 @@ def train_round(
     out: Path,
     healthy: Collection[str] = (),
     upload: Callable[[Sequence[Update]], Sequence[Update]] = list,
+    efforts: Mapping[str, Effort] | None = None,
 ) -> None:
     """Train the model in the folder `source` for one round at these sites, and write the next model into `out`.
 
     `healthy` names the sites that have announced that they have no findings. `upload` turns the sites' updates into
-    those that the aggregator reads.
+    those that the aggregator reads. `efforts` replace the plan's steps at some sites.
     """
     model = TensorFile(source / "model")
     before = model.tensors()
@@ -94,9 +107,11 @@ def train_round(
     for site, cases in sites.items():
         _load(network, before)
         seed = seed_of(plan.seed, site, number) % 2**32
-        task = _Task(number, rounds, training.local_epochs, training.local_steps or 0, rate, seed)
+        effort = (efforts or {}).get(site, Effort(training.local_steps or 0))
+        task = _Task(number, rounds, training.local_epochs, effort.steps, rate, seed)
         train(network, cases, plan, task, Checkpoint(out / "round.pt", f"{site} {number}"))
         change = {name: values - before[name] for name, values in _tensors(network).items()}
+        change |= {name: effort.factor * values for name, values in change.items() if not is_statistic(name)}
         sent = filters.Update(_Change(change), model.layout, out)
         for clip in plan.privacy.filters:
             assert isinstance(clip, NormClip)

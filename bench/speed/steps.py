@@ -1,6 +1,7 @@
 """Time the training steps of the liver's plan on this machine's GPU: in both half precisions, and also compiled.
 
-The crops come from a made-up CT in the cache, which stays in memory; `loader` measures the disk.
+One more row has activations that do not overwrite their input, which saves copies in the backward pass, and takes more
+memory. The crops come from a made-up CT in the cache, which stays in memory; `loader` measures the disk.
 `python -m bench steps tiny` only rehearses, as a CPU must: it has tiny crops, and its compiler generates no code.
 """
 
@@ -75,6 +76,8 @@ def rows(size: str = "real") -> Iterator[Row]:
     for half in (usual, torch.float16) if usual == torch.bfloat16 else (usual,):
         name = str(half or torch.float32).removeprefix("torch.")
         yield from measure(name, cases, plan, Precision(device, half), steps)
+        if half == usual:
+            yield from measure(f"{name}, without inplace", cases, plan, Precision(device, half), steps, inplace=False)
         try:
             compiler = "eager" if is_tiny else "inductor"
             yield from measure(f"{name}, compiled", cases, plan, Precision(device, half), steps, compiler)
@@ -100,11 +103,21 @@ def optimizer_steps(plan: Plan, device: torch.device, steps: int) -> Iterator[Ro
 
 
 def measure(
-    name: str, cases: Sequence[Item], plan: Plan, precision: Precision, steps: int, compiler: str | None = None
+    name: str,
+    cases: Sequence[Item],
+    plan: Plan,
+    precision: Precision,
+    steps: int,
+    compiler: str | None = None,
+    *,
+    inplace: bool = True,
 ) -> Iterator[Row]:
     device = precision.device
     torch.manual_seed(0)
     network: Any = build_network(plan).to(device)
+    for layer in network.modules():
+        if isinstance(layer, torch.nn.LeakyReLU):
+            layer.inplace = inplace
     if compiler:
         torch.compiler.reset()
         network.skip_layers.compile(backend=compiler)  # deep supervision bypasses the network's own `forward`
