@@ -50,11 +50,15 @@ class Study:
 
 _SMALL_HIPPOCAMPUS = {"training.spacing": [2, 2, 2], "training.patch": [16, 24, 16], "training.localSteps": 125}
 _SMALL_HIPPOCAMPUS |= {"data.validationFraction": 0.5}
+_SMALL_HEAD = {"training.patch": [64, 64, 1], "training.localEpochs": 5}
+_FEW = {"training.localEpochs": 3}
 STUDIES = {
     "hippocampus": Study("hippocampus", "full", 12, ["02", "0", "none"]),
     "hippocampus-quick": Study("hippocampus", "quick", 12, ["02", "0", "none"]),
     "hippocampus-small": Study("hippocampus", "quick", 12, ["02", "0"], _SMALL_HIPPOCAMPUS),
-    "heart-small": Study("heart", "quick", 12, ["none"], {**SMALL_GRIDS["heart"], "training.localEpochs": 3}),
+    "heart-small": Study("heart", "quick", 12, ["12", "none"], {**SMALL_GRIDS["heart"], **_FEW}),
+    "glioblastoma-small": Study("glioblastoma", "quick", 12, ["012", "none"], {**SMALL_GRIDS["glioblastoma"], **_FEW}),
+    "head-neck-small": Study("head-neck", "quick", 12, ["none"], _SMALL_HEAD),
     "heart": Study("heart", "full", 20, ["12", "none"]),
     "glioblastoma": Study("glioblastoma", "full", 16, ["012", "0", "none"]),
     "breast-ultrasound": Study("breast-ultrasound", "full", 16, ["01", "0"]),

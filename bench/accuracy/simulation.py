@@ -17,6 +17,7 @@ from fedward_node.gateway.updates import filters
 from fedward_protocol.healthy_sites import limit_weights
 from fedward_protocol.normalisation import is_statistic
 from fedward_protocol.plan import FedAvgM, NormClip, Plan, seed_of
+from fedward_protocol.step_shares import RoundWork
 from fedward_protocol.tensors import TensorFile, Values, write_tensors
 from fedward_server.aggregation import Update, aggregate, initial_moments
 
@@ -50,16 +51,8 @@ class _Change:
         return self.tensors[name].reshape(-1)[start:stop]
 
 
-@dataclass(frozen=True)
-class Effort:
-    """A site's own steps in a round, and the factor on its update."""
-
-    steps: int
-    factor: float = 1.0
-
-
 def federate(
-    plan: Plan, sites: Sequence[Sequence[Item]], scratch: Path, device: str = "cpu", efforts: Sequence[Effort] = ()
+    plan: Plan, sites: Sequence[Sequence[Item]], scratch: Path, device: str = "cpu", works: Sequence[RoundWork] = ()
 ) -> torch.nn.Module:
     """Train on each site's cases as the plan says, and return the last round's model.
 
@@ -67,9 +60,9 @@ def federate(
     """
     network = start(plan, scratch).to(device)
     named = {f"site-{place}": cases for place, cases in enumerate(sites)}
-    by_site = dict(zip(named, efforts, strict=False))
+    by_site = dict(zip(named, works, strict=False))
     for number in range(1, plan.rounds.count + 1):
-        train_round(network, plan, named, number, scratch, scratch, efforts=by_site)
+        train_round(network, plan, named, number, scratch, scratch, works=by_site)
     return load_model(network, scratch)
 
 
@@ -91,12 +84,12 @@ def train_round(
     out: Path,
     healthy: Collection[str] = (),
     upload: Callable[[Sequence[Update]], Sequence[Update]] = list,
-    efforts: Mapping[str, Effort] | None = None,
+    works: Mapping[str, RoundWork] | None = None,
 ) -> None:
     """Train the model in the folder `source` for one round at these sites, and write the next model into `out`.
 
     `healthy` names the sites that have announced that they have no findings. `upload` turns the sites' updates into
-    those that the aggregator reads. `efforts` replace the plan's steps at some sites.
+    those that the aggregator reads. `works` replace the plan's steps at some sites.
     """
     model = TensorFile(source / "model")
     before = model.tensors()
@@ -107,11 +100,11 @@ def train_round(
     for site, cases in sites.items():
         _load(network, before)
         seed = seed_of(plan.seed, site, number) % 2**32
-        effort = (efforts or {}).get(site, Effort(training.local_steps or 0))
-        task = _Task(number, rounds, training.local_epochs, effort.steps, rate, seed)
+        work = (works or {}).get(site, RoundWork(training.local_steps or 0))
+        task = _Task(number, rounds, training.local_epochs, work.steps, rate, seed)
         train(network, cases, plan, task, Checkpoint(out / "round.pt", f"{site} {number}"))
         change = {name: values - before[name] for name, values in _tensors(network).items()}
-        change |= {name: effort.factor * values for name, values in change.items() if not is_statistic(name)}
+        change |= {name: work.factor * values for name, values in change.items() if not is_statistic(name)}
         sent = filters.Update(_Change(change), model.layout, out)
         for clip in plan.privacy.filters:
             assert isinstance(clip, NormClip)

@@ -23,6 +23,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from functools import cache
+from itertools import chain
 from pathlib import Path
 from statistics import fmean, stdev
 
@@ -33,14 +34,15 @@ from bench import Row
 from bench.accuracy.data_sets import hospitals_in
 from bench.accuracy.mirroring import Study, dice_by_rule, plan_of
 from bench.accuracy.recipes import SMALL_GRIDS
-from bench.accuracy.simulation import Effort, federate
+from bench.accuracy.simulation import federate
 from fedward_imaging.datasets.job_cases import JobCases
 from fedward_imaging.segmentation.cases import Item, load_cases
 from fedward_protocol.plan import Plan
+from fedward_protocol.plan.training import MUON_ROUND_STEPS
 from fedward_protocol.splits import Split
+from fedward_protocol.step_shares import RoundWork, round_work
 
 SLOWNESS = 7
-_FEWEST_STEPS = 12
 _EXPONENTS = {"plain": 0.0, "root": 0.5, "linear": 1.0}
 ARMS = ("equal", *(f"{site}-{rule}" for site in ("largest", "smallest") for rule in (*_EXPONENTS, "all")))
 
@@ -98,7 +100,7 @@ def rows(
             runs = [_result(Path(source), Path(out), name, arm, int(seed)) for seed in seeds.split(",")]
             # Each patient's mean over the seeds, by site.
             dice = {site: np.mean([run["dice"][site] for run in runs], axis=0) for site in runs[0]["dice"]}
-            by_seed = ", ".join(f"{fmean(sum(run['dice'].values(), [])):.4f}" for run in runs)
+            by_seed = ", ".join(f"{fmean(chain(*run['dice'].values())):.4f}" for run in runs)
             overall = np.concatenate(list(dice.values()))
             yield Row(f"{name}, {arm}: Dice of {len(overall)} patients", fmean(overall), f"({by_seed})")
             if arm == "equal":
@@ -120,20 +122,19 @@ def _result(source: Path, out: Path, name: str, arm: str, seed: int) -> dict:
     if not path.exists():
         plan, splits = _loaded(source, out, name)
         plan = plan.model_copy(update={"seed": seed})
-        epochs, batch = plan.training.local_epochs, plan.training.batch_size
-        usual = {site: epochs * math.ceil(len(split.training) / batch) for site, split in splits.items()}
-        slow, efforts = _efforts(usual, arm)
+        usual = {site: round_work(plan.training, site, len(split.training)).steps for site, split in splits.items()}
+        slow, works = _works(usual, arm)
         device = "cuda" if torch.cuda.is_available() else "cpu"
         with tempfile.TemporaryDirectory() as folder:
             cases = [split.training for split in splits.values()]
-            network = federate(plan, cases, Path(folder), device, list(efforts.values()))
+            network = federate(plan, cases, Path(folder), device, list(works.values()))
         dice = {}
         for site, split in splits.items():
             patients = defaultdict(list)
             for item, (_, patient) in zip(split.validation, split.names[Split.VALIDATION], strict=True):
                 patients[patient].append(dice_by_rule(network, item, plan)["all components"])
             dice[site] = [fmean(each) for each in patients.values()]
-        share = efforts[slow].steps / usual[slow]
+        share = works[slow].steps / usual[slow]
         path.write_text(json.dumps({"slow": slow, "share": share, "usual": usual, "dice": dice}))
     return dict(json.loads(path.read_text()))
 
@@ -149,15 +150,15 @@ def _loaded(source: Path, out: Path, name: str) -> tuple[Plan, dict[str, JobCase
     return plan, {each.name: load_cases([each], plan, 1, folder) for each in hospitals}
 
 
-def _efforts(usual: Mapping[str, int], arm: str) -> tuple[str, dict[str, Effort]]:
+def _works(usual: Mapping[str, int], arm: str) -> tuple[str, dict[str, RoundWork]]:
     """Return the slow site, and each site's steps and the factor on its update."""
     which, _, rule = arm.partition("-")
     slow = (min if which == "smallest" else max)(usual, key=usual.__getitem__)
-    efforts = {site: Effort(steps) for site, steps in usual.items()}
-    steps = min(usual[slow], max(_FEWEST_STEPS, round(max(usual.values()) / SLOWNESS)))
+    works = {site: RoundWork(steps) for site, steps in usual.items()}
+    steps = min(usual[slow], max(MUON_ROUND_STEPS, round(max(usual.values()) / SLOWNESS)))
     cut = usual[slow] / steps
     if rule == "all":
-        efforts = {site: Effort(max(1, round(steps / cut))) for site, steps in usual.items()}
+        works = {site: RoundWork(max(1, round(steps / cut))) for site, steps in usual.items()}
     elif rule:
-        efforts[slow] = Effort(steps, cut ** _EXPONENTS[rule])
-    return slow, efforts
+        works[slow] = RoundWork(steps, cut ** _EXPONENTS[rule])
+    return slow, works

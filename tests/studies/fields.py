@@ -31,6 +31,7 @@ UNVARIED = {
     "They stand in for statistics that a site keeps, which tests/unit/operator/hub/test_silent_sites.py tries.": (
         "data.checkLabelsAt"
     ),
+    "They fit a site's work to its hardware, which tests/process/test_step_shares.py tries.": "training.stepShares",
     "They tune a rule, of whose kind the factor `rule` has one with its defaults.": (
         "aggregation.serverLearningRate aggregation.beta1 aggregation.beta2 aggregation.tau aggregation.trim "
         "aggregation.byzantine aggregation.keep"

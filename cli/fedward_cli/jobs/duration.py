@@ -99,7 +99,7 @@ def estimated_phases(plan: Plan, found: SiteData) -> dict[str, str]:
     shares = {}
     for site, statistics in found.before_split(plan.data.test_share).items():
         hardware = GPU if site in cards else ONE_CORE
-        if estimate := estimate_site(plan, statistics, hardware, is_external=plan.is_external(site)):
+        if estimate := estimate_site(plan, statistics, hardware, is_external=plan.is_external(site), name=site):
             shares[site] = show_phases(estimate.phases | {Phase.TRANSFERS: 0})
     return shares
 

@@ -150,4 +150,8 @@ def _weighting(plan: Plan) -> str:
         weight += f", up to {cap:,}"
     if exponent not in (None, 1):
         weight += f", to the power {exponent:g}"
-    return f"Each site was weighted by {weight}."
+    text = f"Each site was weighted by {weight}."
+    if shares := plan.training.step_shares:
+        slowed = ", ".join(f"{site} {share:.0%}" for site, share in shares.items())
+        text += f" Some sites took only a share of their steps, and lengthened their updates for that: {slowed}."
+    return text

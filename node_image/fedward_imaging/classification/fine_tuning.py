@@ -44,13 +44,11 @@ def fine_tune(
     plan: Plan,
     task: fedward.Task,
     precision: Precision | None = None,
-    counted_cases: int = 0,
+    steps: int = 0,
 ) -> tuple[int, float]:
     """Train for a round, or until the task is stopped. On a CPU a rerun gives the same weights.
 
-    Pass the same `precision` in each round to keep its loss scale. `counted_cases` is the number of training cases that
-    the site reports. If it is given, it sets the length of an epoch, so that the number of steps does not reveal how
-    many cases have a class.
+    Pass the same `precision` in each round to keep its loss scale. `steps` replaces the task's length.
 
     Returns:
         The number of steps that were not skipped, and their mean loss.
@@ -61,7 +59,7 @@ def fine_tune(
     training = plan.training
     precision = precision or Precision.of(network, training)
     device = precision.device
-    steps = task.steps or task.epochs * math.ceil((counted_cases or len(examples)) / training.batch_size)
+    steps = steps or task.steps or task.epochs * math.ceil(len(examples) / training.batch_size)
     optimizer = _optimizer(network, plan, task.learning_rate)
     stepper = Stepper(network, optimizer, precision, training, steps, _MAX_GRADIENT_NORM)
     random = generator(task.seed, "augmentation")

@@ -74,12 +74,13 @@ def train(
     checkpoint: Checkpoint,
     private: PrivateGradients | None = None,
     precision: Precision | None = None,
+    steps: int = 0,
 ) -> None:
     """Train for a round, or until the task is stopped. On a CPU a rerun gives the same weights to the bit.
 
     `checkpoint.state` then has the number of `steps`, how many of them were `skipped` in float16, and the sum of the
     others' `loss`. With differential privacy, a rerun differs, and the losses are NaN, because they would leave without
-    noise. Pass the same `precision` in each round to keep its loss scale.
+    noise. Pass the same `precision` in each round to keep its loss scale. `steps` replaces the task's length.
 
     Raises:
         RefusedError: TRAINING_FAILED if the loss is no longer finite; never with differential privacy.
@@ -87,7 +88,7 @@ def train(
     precision = precision or Precision.of(network, plan.training)
     try:
         with fastest_layout(network, plan):
-            _train(network, cases, plan, task, checkpoint, private, precision)
+            _train(network, cases, plan, task, checkpoint, private, precision, steps or task.steps)
     finally:
         checkpoint.wait()
 
@@ -141,11 +142,12 @@ def _train(
     checkpoint: Checkpoint,
     private: PrivateGradients | None,
     precision: Precision,
+    steps: int,
 ) -> None:
     """Take the round's steps that the checkpoint does not have yet."""
     batch_size = plan.training.batch_size
     steps_per_epoch = math.ceil(len(cases) / batch_size)
-    total = task.steps or task.epochs * steps_per_epoch
+    total = steps or task.epochs * steps_per_epoch
     done = checkpoint.state.get("steps", 0)
     skipped = checkpoint.state.get("skipped", 0)
     loss_sum = checkpoint.state.get("loss", 0.0)

@@ -35,6 +35,7 @@ def training_of(spec: FederatedJobSpec, capabilities: Capabilities) -> Training:
     defaults = {
         "coarse_profile": _has_coarse_profile(spec) or None,
         "mirror": _mirror(spec),
+        "step_shares": spec.training.step_shares or None,
         "component_share": _component_share(spec, capabilities),
         "upright_slices": _has_upright_slices(spec, capabilities) or None,
     }

@@ -32,7 +32,8 @@ def estimate(
     for name in (each for each in plan.sites if each in statistics):
         machine = machines[name]
         fewest = (min_cases or {}).get(name, 0)
-        site = estimate_site(plan, statistics[name], machine, min_cases=fewest, is_external=plan.is_external(name))
+        is_external = plan.is_external(name)
+        site = estimate_site(plan, statistics[name], machine, min_cases=fewest, is_external=is_external, name=name)
         work = site_work(plan, statistics[name])
         if site is None or work is None:
             continue

@@ -23,7 +23,7 @@ from fedward_operator.api.job import FederatedJob, FederatedJobSpec, quorum_of
 from fedward_operator.hub import evaluation_rules, masking, summing, task_rules
 from fedward_operator.hub.defaults import data_of, direction_for, training_of
 from fedward_operator.hub.split_choice import choose_split
-from fedward_protocol import prediction_checks
+from fedward_protocol import prediction_checks, step_shares
 from fedward_protocol.bundle import MOST_NBYTES
 from fedward_protocol.classifier import architecture_of
 from fedward_protocol.datasets.small_groups import USUAL_MIN_CASES
@@ -405,8 +405,10 @@ def _keeps_last_model(spec: FederatedJobSpec, plan: Plan) -> bool:
 
 
 def _check_plan(plan: Plan) -> None:
-    """Apply the rules that need the finished plan: on noise, on the number of metrics, and on its size."""
-    if findings := list(_noise_conflicts(plan)):
+    """Apply the rules that need the finished plan: on noise, on steps, on the number of metrics, and on its size."""
+    findings = list(_noise_conflicts(plan))
+    findings += [FieldError(("spec", "training", "stepShares"), text) for text in step_shares.conflicts(plan)]
+    if findings:
         raise UnresolvableError(*findings)
     if plan.evaluation.most_metrics > plan.allowed_metrics:
         message = (

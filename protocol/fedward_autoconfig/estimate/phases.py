@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from enum import StrEnum
@@ -23,6 +22,7 @@ from fedward_protocol.datasets.statistics import DatasetSize, Statistics
 from fedward_protocol.datasets.validation_sample import sample_size
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.transport import MAX_TRANSFERS
+from fedward_protocol.step_shares import round_work
 from fedward_protocol.workload import CaseCounts, finally_validated, label_checks, tested
 
 _START_S = 20
@@ -149,17 +149,18 @@ class SiteEstimate:
 
 
 def estimate_site(
-    plan: Plan, site: Statistics, machine: Machine, *, min_cases: int = 0, is_external: bool = False
+    plan: Plan, site: Statistics, machine: Machine, *, min_cases: int = 0, is_external: bool = False, name: str = ""
 ) -> SiteEstimate | None:
     """Estimate a site's part in a job. Its statistics must count its test cases too.
 
-    The result is None for a script or a bundle, and on a CPU if the network's cost is unknown.
+    Without its `name`, the site takes all steps. The result is None for a script or a bundle, and
+    on a CPU if the network's cost is unknown.
     """
     costs = site_costs(plan, site, machine) if plan.model.is_built_in else None
     if costs is None:
         return None
     cases = _expected_cases(plan, site, min_cases, is_external=is_external)
-    steps = 0 if is_external else round_steps(plan, site, min_cases)
+    steps = 0 if is_external else round_steps(plan, site, min_cases, name)
     return SiteEstimate(plan, cases, steps, costs, site_traffic(plan, site), is_external)
 
 
@@ -209,7 +210,7 @@ def disk_need(
     return DiskNeed(training * case_bytes, cached * case_bytes)
 
 
-def round_steps(plan: Plan, site: Statistics, min_cases: int = 0) -> int:
+def round_steps(plan: Plan, site: Statistics, min_cases: int = 0, name: str = "") -> int:
     """Return a training site's optimiser steps through the network in one round."""
     if trains_only_a_linear_head(plan):
         return 0
@@ -218,7 +219,7 @@ def round_steps(plan: Plan, site: Statistics, min_cases: int = 0) -> int:
         samples = split_sizes(site.patients, plan.data, min_cases).training
     else:
         samples = _expected_cases(plan, site, min_cases, is_external=False).training
-    return training.local_steps or (training.local_epochs or 1) * math.ceil(samples / training.batch_size)
+    return round_work(training, name, samples, min_cases).steps
 
 
 def _expected_cases(

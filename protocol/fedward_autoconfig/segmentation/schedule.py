@@ -30,13 +30,11 @@ from fedward_autoconfig.training.score_noise import choose_score_noise
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.networks.row import Tuning
 from fedward_protocol.plan import Percentile
-from fedward_protocol.plan.training import MUON_FEWEST_CHANNELS
+from fedward_protocol.plan.training import MUON_FEWEST_CHANNELS, MUON_ROUND_STEPS
 from fedward_protocol.tasks import SEGMENTATION
 
 _QUICK_WORK = 4.2e12
 """The compute budget of a quick job, summed over all sites, in multiply-adds of forward passes."""
-_MUON_ROUND_STEPS = 12
-"""The fewest steps of the largest site in a round with Muon. In `bench recipes`, Muon can fail in shorter rounds."""
 _MIN_STEPS_PER_ROUND = 5
 """Fewest steps of a site in a round, however many sites share the budget."""
 _WHOLE_SCAN_WORK = 2.1e12
@@ -137,7 +135,7 @@ def choose_schedule(draft: Draft, pool: CombinedStatistics, geometry: Geometry) 
     if draft.is_private:
         schedule = replace(schedule, fewest_epochs=_MIN_PRIVATE_EPOCHS)
     elif draft.is_quick and not draft.has_noise:
-        round_steps = _MUON_ROUND_STEPS if _uses_muon(draft) else schedule.round_steps
+        round_steps = MUON_ROUND_STEPS if _uses_muon(draft) else schedule.round_steps
         longest = growth * _affordable_steps(draft, geometry) / MOMENTUM_ROUNDS
         schedule = replace(schedule, round_steps=round_steps, longest_round=longest)
 
@@ -322,8 +320,8 @@ def _explain_waiting(draft: Draft, steps: list[int], *, spares_link: bool) -> No
 
 def _choose_optimizer_name(draft: Draft, steps: Sequence[int]) -> str:
     """Choose and return `training.optimizer.name`, given each site's steps in a round."""
-    if trains_new_unet(draft) and max(steps) < _MUON_ROUND_STEPS:
-        reason = f"Muon can fail to train this network in rounds of fewer than {_MUON_ROUND_STEPS} steps"
+    if trains_new_unet(draft) and max(steps) < MUON_ROUND_STEPS:
+        reason = f"Muon can fail to train this network in rounds of fewer than {MUON_ROUND_STEPS} steps"
         draft.choose("training.optimizer.name", "AdamW", reason)
     elif _uses_muon(draft):
         draft.choose("training.optimizer.name", "Muon", "this network converges in fewer steps than with AdamW")

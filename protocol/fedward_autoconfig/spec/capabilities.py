@@ -51,6 +51,7 @@ class Capability(Enum):
     SMALL_TEST = Requirement(Release(0, 14), "a small test", "data.smallTest", is_used=bool)
     COMPONENT_SHARE = Requirement(Release(0, 14), "a rule for further components", "training.componentShare")
     UPRIGHT_SLICES = Requirement(Release(0, 14), "upright slices", "training.uprightSlices", is_used=bool)
+    STEP_SHARES = Requirement(Release(0, 14), "fewer steps at some sites", "training.stepShares", is_used=bool)
     FURTHER_WINDOWS = Requirement(
         Release(0, 14),
         "several windows for a channel",

@@ -136,6 +136,7 @@ EFFECTS: Mapping[str, Effect] = {
     "data.checkLabelsAt": _OF_THE_RUN,
     "training.localEpochs": _TRAINING,
     "training.localSteps": _TRAINING,
+    "training.stepShares": _TRAINING,
     "training.proximal": _TRAINING,
     "training.batchSize": _TRAINING,
     "training.optimizer.name": _TRAINING,

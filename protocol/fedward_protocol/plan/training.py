@@ -9,11 +9,13 @@ from pydantic import Field, model_validator
 from fedward_protocol.datasets.classes import MOST_TARGETS
 from fedward_protocol.networks.table import DEFAULT_CLASSIFIER
 from fedward_protocol.plan.applicability import AppliesTo
-from fedward_protocol.plan.base import MOST_REGIONS, Axis, Frozen, Millimetres, RegionName, Voxels, is_unset
+from fedward_protocol.plan.base import MOST_REGIONS, Axis, Frozen, Millimetres, Name, RegionName, Voxels, is_unset
 from fedward_protocol.plan.data import Target
 from fedward_protocol.plan.schedules import Schedule, decay
 from fedward_protocol.tasks import CLASSIFICATION, SEGMENTATION
 
+MUON_ROUND_STEPS = 12
+"""The fewest steps in a round with Muon. In `bench recipes`, Muon can fail in shorter rounds."""
 MUON_FEWEST_CHANNELS = 8
 """The fewest input channels of a kernel that Muon updates. One with fewer is depthwise, or reads the image."""
 _FIRST_CENTERING_STEP = 0.25
@@ -185,11 +187,22 @@ class Training(Frozen):
             Field(
                 ge=1,
                 le=1_000_000,
-                description="Optimiser steps in a round, the same at every site; replaces localEpochs",
+                description="Optimiser steps in a round, whatever a site's size; replaces localEpochs",
             ),
         ]
         | None
     ) = None
+    step_shares: (
+        Annotated[
+            dict[Name, Annotated[float, Field(gt=0, le=1)]],
+            Field(
+                max_length=256,
+                description="Built-in task: by site, the share of its steps that it takes. A hub chooses them for the "
+                "slow sites of an automatic job; {} keeps all steps",
+            ),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
     proximal: Annotated[
         float,
         Field(ge=0, le=100, description="FedProx: weight μ of the pull towards the global model (Li et al., 2020)"),

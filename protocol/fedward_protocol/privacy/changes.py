@@ -136,6 +136,8 @@ def fixed_by_protection(plan: Plan, required_filters: Sequence[Filter] = ()) -> 
 def _weightings(plan: Plan) -> set[str]:
     # With as many different weightings as sites, the hub could solve secure sums for each site's update.
     fixed = {"training.weightCap"}
+    # Two sums that differ only in one site's steps would show what that site has learnt in them.
+    fixed.add("training.stepShares")
     if plan.aggregation.exponent != 1:
         fixed.add("aggregation.weightExponent")
     return fixed

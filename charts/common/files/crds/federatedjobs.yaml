@@ -555,9 +555,15 @@ spec:
                     maximum: 1000
                   localSteps:
                     type: integer
-                    description: Optimiser steps in a round, the same at every site; replaces localEpochs
+                    description: Optimiser steps in a round, whatever a site's size; replaces localEpochs
                     minimum: 1
                     maximum: 1000000
+                  stepShares:
+                    type: object
+                    description: 'Built-in task: by site, the share of its steps that it takes. A hub chooses them for the
+                      slow sites of an automatic job; {} keeps all steps'
+                    maxProperties: 256
+                    x-kubernetes-preserve-unknown-fields: true
                   proximal:
                     type: number
                     description: "FedProx: weight \u03BC of the pull towards the global model (Li et al., 2020). Default:\
@@ -2040,23 +2046,24 @@ spec:
             == oldSelf.spec.training.localEpochs : !has(self.spec.model.auto) && (has(self.spec.training.localEpochs) ? self.spec.training.localEpochs
             == 2 : oldSelf.spec.training.localEpochs == 2)) && (has(self.spec.training.localSteps) == has(oldSelf.spec.training.localSteps)
             && (!has(self.spec.training.localSteps) || self.spec.training.localSteps == oldSelf.spec.training.localSteps))
-            && (has(self.spec.training.proximal) == has(oldSelf.spec.training.proximal) ? !has(self.spec.training.proximal)
-            || self.spec.training.proximal == oldSelf.spec.training.proximal : !has(self.spec.model.auto) && (has(self.spec.training.proximal)
-            ? self.spec.training.proximal == 0.0 : oldSelf.spec.training.proximal == 0.0)) && (has(self.spec.training.batchSize)
-            == has(oldSelf.spec.training.batchSize) ? !has(self.spec.training.batchSize) || self.spec.training.batchSize ==
-            oldSelf.spec.training.batchSize : !has(self.spec.model.auto) && (has(self.spec.training.batchSize) ? self.spec.training.batchSize
-            == 1 : oldSelf.spec.training.batchSize == 1)) && (has(self.spec.training.optimizer) == has(oldSelf.spec.training.optimizer)
-            && (!has(self.spec.training.optimizer) || (has(self.spec.training.optimizer.name) == has(oldSelf.spec.training.optimizer.name)
-            ? !has(self.spec.training.optimizer.name) || self.spec.training.optimizer.name == oldSelf.spec.training.optimizer.name
-            : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.name) ? self.spec.training.optimizer.name ==
-            "Adam" : oldSelf.spec.training.optimizer.name == "Adam")) && (has(self.spec.training.optimizer.lr) == has(oldSelf.spec.training.optimizer.lr)
-            ? !has(self.spec.training.optimizer.lr) || self.spec.training.optimizer.lr == oldSelf.spec.training.optimizer.lr
-            : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.lr) ? self.spec.training.optimizer.lr == 0.0001
-            : oldSelf.spec.training.optimizer.lr == 0.0001)) && (has(self.spec.training.optimizer.weightDecay) == has(oldSelf.spec.training.optimizer.weightDecay)
-            ? !has(self.spec.training.optimizer.weightDecay) || self.spec.training.optimizer.weightDecay == oldSelf.spec.training.optimizer.weightDecay
-            : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.weightDecay) ? self.spec.training.optimizer.weightDecay
-            == 0.0 : oldSelf.spec.training.optimizer.weightDecay == 0.0)) && (has(self.spec.training.optimizer.schedule) ==
-            has(oldSelf.spec.training.optimizer.schedule) ? !has(self.spec.training.optimizer.schedule) || self.spec.training.optimizer.schedule
+            && (has(self.spec.training.stepShares) == has(oldSelf.spec.training.stepShares) && (!has(self.spec.training.stepShares)
+            || self.spec.training.stepShares == oldSelf.spec.training.stepShares)) && (has(self.spec.training.proximal) ==
+            has(oldSelf.spec.training.proximal) ? !has(self.spec.training.proximal) || self.spec.training.proximal == oldSelf.spec.training.proximal
+            : !has(self.spec.model.auto) && (has(self.spec.training.proximal) ? self.spec.training.proximal == 0.0 : oldSelf.spec.training.proximal
+            == 0.0)) && (has(self.spec.training.batchSize) == has(oldSelf.spec.training.batchSize) ? !has(self.spec.training.batchSize)
+            || self.spec.training.batchSize == oldSelf.spec.training.batchSize : !has(self.spec.model.auto) && (has(self.spec.training.batchSize)
+            ? self.spec.training.batchSize == 1 : oldSelf.spec.training.batchSize == 1)) && (has(self.spec.training.optimizer)
+            == has(oldSelf.spec.training.optimizer) && (!has(self.spec.training.optimizer) || (has(self.spec.training.optimizer.name)
+            == has(oldSelf.spec.training.optimizer.name) ? !has(self.spec.training.optimizer.name) || self.spec.training.optimizer.name
+            == oldSelf.spec.training.optimizer.name : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.name)
+            ? self.spec.training.optimizer.name == "Adam" : oldSelf.spec.training.optimizer.name == "Adam")) && (has(self.spec.training.optimizer.lr)
+            == has(oldSelf.spec.training.optimizer.lr) ? !has(self.spec.training.optimizer.lr) || self.spec.training.optimizer.lr
+            == oldSelf.spec.training.optimizer.lr : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.lr) ?
+            self.spec.training.optimizer.lr == 0.0001 : oldSelf.spec.training.optimizer.lr == 0.0001)) && (has(self.spec.training.optimizer.weightDecay)
+            == has(oldSelf.spec.training.optimizer.weightDecay) ? !has(self.spec.training.optimizer.weightDecay) || self.spec.training.optimizer.weightDecay
+            == oldSelf.spec.training.optimizer.weightDecay : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.weightDecay)
+            ? self.spec.training.optimizer.weightDecay == 0.0 : oldSelf.spec.training.optimizer.weightDecay == 0.0)) && (has(self.spec.training.optimizer.schedule)
+            == has(oldSelf.spec.training.optimizer.schedule) ? !has(self.spec.training.optimizer.schedule) || self.spec.training.optimizer.schedule
             == oldSelf.spec.training.optimizer.schedule : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.schedule)
             ? self.spec.training.optimizer.schedule == "constant" : oldSelf.spec.training.optimizer.schedule == "constant"))))
             && (has(self.spec.training.loss) == has(oldSelf.spec.training.loss) ? !has(self.spec.training.loss) || self.spec.training.loss

@@ -215,6 +215,8 @@ def test_a_stored_approval_keeps_its_digest():
         ({"evaluation.sampleFraction": 0.26}, {"rounds.count": 50}, []),
         ({"evaluation.labelCheckCases": 16}, {"evaluation.labelCheckCases": 17}, ["evaluation.labelCheckCases"]),
         (SECURE, {"training.weightCap": 9}, ["training.weightCap"]),
+        (SECURE, {"training.stepShares": {"north": 0.5}}, ["training.stepShares"]),
+        ({}, {"training.stepShares": {"north": 0.5}}, []),
         (SECURE, {"aggregation.weightExponent": 0.5}, ["aggregation.weightExponent"]),
         (SECURE, {"aggregation.weightExponent": 2}, ["aggregation.weightExponent"]),
         (SECURE | {"training.weightCap": 9}, {"aggregation.secure": False}, ["aggregation.secure"]),
