@@ -9,6 +9,8 @@ In `equal`, all sites take their usual steps. The other arms name the slow site,
 - `plain`, `root` and `linear`: it takes the steps for which it has time. Its update stays as it is, or grows by the
   square root of the cut, or by the cut itself, as in FedNova (Wang et al., 2020).
 - `all`: every site's steps are cut by the same factor, which gives the same duration.
+
+With `-half`, the slow site keeps at least half of its steps, and the others wait.
 """
 
 from __future__ import annotations
@@ -44,7 +46,8 @@ from fedward_protocol.step_shares import RoundWork, round_work
 
 SLOWNESS = 7
 _EXPONENTS = {"plain": 0.0, "root": 0.5, "linear": 1.0}
-ARMS = ("equal", *(f"{site}-{rule}" for site in ("largest", "smallest") for rule in (*_EXPONENTS, "all")))
+_RULES = (*_EXPONENTS, "all", *(f"{rule}-half" for rule in (*_EXPONENTS, "all")))
+ARMS = ("equal", *(f"{site}-{rule}" for site in ("largest", "smallest") for rule in _RULES))
 
 
 @dataclass(frozen=True)
@@ -63,6 +66,13 @@ _NARROW_UNET = {
     "training.batchSize": 2,
     "training.localEpochs": 10,
 }
+_SMALL_UNET = {
+    **SMALL_GRIDS["breast-ultrasound"],
+    "model.network.name": "DynUNet",
+    "model.network.args.filters": [8, 16, 32, 64],
+    "training.batchSize": 2,
+    "training.localEpochs": 1,
+}
 _ULTRASOUND = ("cairo", "poland", "spain")
 _GLIOBLASTOMA = ("brats2013", "cbica", "tcia01", "tcia02")
 _GLIOMA = ("cs", "du", "fg", "ht")
@@ -79,7 +89,7 @@ STUDIES = {
     "ultrasound": Federation(Study("breast-ultrasound", "quick", 12, (), {"training.localEpochs": 4}), _ULTRASOUND),
     "glioblastoma": Federation(Study("glioblastoma", "full", 12, (), {"training.localEpochs": 15}), _GLIOBLASTOMA),
     "brain-tumour": Federation(Study("brain-tumour", "full", 12, (), _NARROW_UNET), _GLIOMA),
-    "ultrasound-small": Federation(_small("breast-ultrasound", 2), _ULTRASOUND),
+    "ultrasound-small": Federation(Study("breast-ultrasound", "full", 12, (), _SMALL_UNET), _ULTRASOUND),
     "glioblastoma-small": Federation(_small("glioblastoma", 7), _GLIOBLASTOMA),
     "brain-tumour-small": Federation(_small("brain-tumour", 13), _GLIOMA),
 }
@@ -156,6 +166,9 @@ def _works(usual: Mapping[str, int], arm: str) -> tuple[str, dict[str, RoundWork
     slow = (min if which == "smallest" else max)(usual, key=usual.__getitem__)
     works = {site: RoundWork(steps) for site, steps in usual.items()}
     steps = min(usual[slow], max(MUON_ROUND_STEPS, round(max(usual.values()) / SLOWNESS)))
+    if rule.endswith("-half"):
+        rule = rule.removesuffix("-half")
+        steps = max(steps, round(usual[slow] / 2))
     cut = usual[slow] / steps
     if rule == "all":
         works = {site: RoundWork(max(1, round(steps / cut))) for site, steps in usual.items()}
