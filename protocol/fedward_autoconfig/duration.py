@@ -106,7 +106,7 @@ def slow_site_warnings(
     for name in plan.training_sites:
         if name not in sites or not machines[name].is_measured:
             continue
-        site = estimate_site(plan, sites[name], machines[name])
+        site = estimate_site(plan, sites[name], machines[name], name=name)
         if site and site.round_training_s > plan.rounds.deadline_s:
             yield doubt(
                 f"{name} may miss rounds.deadline in every round and contribute nothing to the model: at its measured "

@@ -85,7 +85,8 @@ def _computing_seconds(subject: Subject) -> float | None:
     shared = subject.inspected.shared if subject.inspected else None
     if not (machine.is_measured and shared and shared.statistics):
         return None
-    site = estimate_site(subject.plan, shared.statistics, machine, is_external=subject.plan.is_external(subject.site))
+    is_external = subject.plan.is_external(subject.site)
+    site = estimate_site(subject.plan, shared.statistics, machine, is_external=is_external, name=subject.site)
     return site.computing_s if site else None
 
 

@@ -14,7 +14,7 @@ from fedward_autoconfig import Choice
 from fedward_autoconfig.duration import slow_site_warnings
 from fedward_autoconfig.estimate.slow_sites import fit_steps
 from fedward_autoconfig.segmentation.healthy_cohorts import lack_of_findings
-from fedward_autoconfig.spec.capabilities import Capabilities, Capability
+from fedward_autoconfig.spec.capabilities import Capabilities
 from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_operator import conditions, naming, reasons
 from fedward_operator.api.common import API_VERSION, Metadata
@@ -246,13 +246,8 @@ class Planner:
             capabilities = Capabilities.of_sites(versions)
             plan = resolve(job, labels, code, self._federation, weights, ancestors, trainers, capabilities)
             check_substitutes(given, plan, earlier)
-            if (
-                "auto" in given["model"]
-                and spec.training.step_shares is None
-                and Capability.STEP_SHARES in capabilities
-            ):
-                plan, of_devices = fit_steps(plan, statistics, machines, of_all_sites.min_cases)
-                choices = (*of_devices, *choices)
+            plan, of_devices = fit_steps(given, plan, statistics, machines, of_all_sites.min_cases, capabilities)
+            choices = (*of_devices, *choices)
             numberings = {site: Numbering.of_statistics(each) for site, each in statistics.items()}
             mismatches = [] if spec.model.converts_numbers else list(compare_numberings(plan, numberings))
             plan = plan.model_copy(update={"numbering_clash": clash_for_client(plan, mismatches, capabilities)})

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping
-from statistics import median_low
+from statistics import fmean, median_low
+from typing import Any
 
 from fedward_autoconfig.estimate.costs import Machine
 from fedward_autoconfig.estimate.phases import SiteEstimate, estimate_site, job_phases
+from fedward_autoconfig.spec.capabilities import Capabilities, Capability
 from fedward_autoconfig.spec.draft import Choice
 from fedward_autoconfig.training.methods import ROBUST_RULES
 from fedward_protocol.datasets.statistics import Statistics
@@ -15,8 +17,10 @@ from fedward_protocol.plan import GaussianNoise, Plan, SparseVector
 from fedward_protocol.step_shares import obstacle_to_shares
 from fedward_protocol.text import listed
 
-SMALLEST_SHARE = 1 / 8
-"""No site takes less of its steps. `bench slow_sites` measures about this cut."""
+_SHARES = (0.125, 0.177, 0.25, 0.354, 0.5, 0.707, 1)
+"""Powers of √2. A study's approval fixes the shares, so a few new cases must not change them."""
+_KEPT_STEPS = 0.7
+"""The sites' steps, averaged like their updates, keep at least this share. In `bench slow_sites`, less costs Dice."""
 _SLOW = 1.9
 """A device is slow if a step takes at least so many times as long as on the median one. Equal devices differ less."""
 _LEAST_GAIN = 1.2
@@ -24,13 +28,21 @@ _LEAST_GAIN = 1.2
 
 
 def fit_steps(
-    plan: Plan, statistics: Mapping[str, Statistics], machines: Mapping[str, Machine], min_cases: Mapping[str, int]
+    given: Mapping[str, Any],
+    plan: Plan,
+    statistics: Mapping[str, Statistics],
+    machines: Mapping[str, Machine],
+    min_cases: Mapping[str, int],
+    capabilities: Capabilities,
 ) -> tuple[Plan, tuple[Choice, ...]]:
-    """Give a plan the `training.stepShares` with which its sites end a round together, and return the reason.
+    """Give an automatic job the `training.stepShares` with which its sites end a round together, and the reason.
 
+    `given` is the job's spec as camelCase JSON, with only what the user set.
     The plan stays as it is if its devices are alike, if it gains little, or if a site's work is unknown.
     """
-    if obstacle_to_shares(plan) or _needs_equal_updates(plan):
+    if "auto" not in given["model"] or "stepShares" in given.get("training", {}):
+        return plan, ()
+    if Capability.STEP_SHARES not in capabilities or obstacle_to_shares(plan) or _needs_equal_updates(plan):
         return plan, ()
     sites = _estimates(plan, statistics, machines, min_cases)
     shares = _shares(sites, machines) if len(sites) == len(plan.training_sites) else {}
@@ -70,7 +82,7 @@ def _seconds(sites: Mapping[str, SiteEstimate]) -> float:
 
 
 def _shares(sites: Mapping[str, SiteEstimate], machines: Mapping[str, Machine]) -> dict[str, float]:
-    """Return the shares with which a round lasts as long as if the slow devices were like the median one."""
+    """Return the shares with which a round lasts as long as on median devices, or the nearest harmless ones."""
     measured = {name: site.costs.step_s for name, site in sites.items() if machines[name].is_measured and site.steps}
     if not measured:
         return {}
@@ -78,10 +90,18 @@ def _shares(sites: Mapping[str, SiteEstimate], machines: Mapping[str, Machine]) 
     usual_s = median_low(measured.values())
     slow = [name for name, step_s in measured.items() if step_s >= _SLOW * usual_s]
     round_s = max(site.round_steps * (usual_s if name in slow else site.costs.step_s) for name, site in sites.items())
-    shares = {name: _coarse(round_s / (sites[name].round_steps * measured[name])) for name in slow}
+    wanted = {name: _nearest_share(round_s / (sites[name].round_steps * measured[name])) for name in slow}
+    limited = ({name: max(share, least) for name, share in wanted.items()} for least in _SHARES)
+    shares = next(each for each in limited if _mean_steps(sites, each) >= _KEPT_STEPS * _mean_steps(sites, {}))
     return {name: share for name, share in shares.items() if share < 1}
 
 
-def _coarse(share: float) -> float:
-    """Round a share to a power of √2. A study's approval fixes the shares, so a few new cases must not change them."""
-    return round(max(SMALLEST_SHARE, 2 ** (round(2 * math.log2(share)) / 2)), 3)
+def _nearest_share(share: float) -> float:
+    return min(_SHARES, key=lambda each: abs(math.log(each / share)))
+
+
+def _mean_steps(sites: Mapping[str, SiteEstimate], shares: Mapping[str, float]) -> float:
+    """Return by how many steps the average of the sites' updates advances the model."""
+    steps = [shares.get(name, 1) * site.round_steps for name, site in sites.items()]
+    weights = [site.plan.aggregation.weight_of(site.plan.counted_cases(site.cases.training)) for site in sites.values()]
+    return fmean(steps, weights)

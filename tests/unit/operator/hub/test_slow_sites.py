@@ -34,12 +34,23 @@ async def submit(seconds, patients=(100, 100, 100), versions=(), **given):
         ((0.8, 0.2, 0.2), (50, 100, 100), {FIRST: 0.5}),
         ((0.8, 0.2, 0.2), (25, 100, 100), None),
         ((20, 0.2, 0.2), (100, 100, 100), {FIRST: 0.125}),
+        ((1.6, 0.2, 0.2), (150, 100, 100), {FIRST: 0.5}),
         ((0.28, 0.2, 0.2), (100, 100, 100), None),
         ((0.05, 0.4, 0.4), (100, 100, 100), None),
         ((0.2, 0.2, 0.2), (400, 50, 50), None),
         ((None, 0.05, 0.05), (100, 100, 100), None),
     ],
-    ids=["slow", "slow and smaller", "in time anyway", "limit", "alike", "one fast", "only larger", "not measured"],
+    ids=[
+        "slow",
+        "slow and smaller",
+        "in time anyway",
+        "limit",
+        "heavy",
+        "alike",
+        "one fast",
+        "only larger",
+        "not measured",
+    ],
 )
 async def test_a_slow_site_takes_the_steps_for_which_it_has_time(seconds, patients, shares):
     plan, _ = await submit(seconds, patients)
