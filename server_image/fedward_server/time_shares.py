@@ -76,10 +76,8 @@ class RoundTimer:
                     self._end_idling(before.masking.members, event.at)  # the next step opens
             case events.UpdatesRefused():
                 self._end_idling(event.measures, event.at)
-            case events.SumVoided():
+            case events.SumVoided() | events.AttemptStarted():
                 self._end_idling(before.sites, event.at)
-            case events.AttemptStarted() if not before.can_aggregate:
-                self._end_idling(before.sites, event.at)  # the round opens again
             case events.ModelMade():
                 self._end_idling(before.sites, event.at)
                 if before.closed is not None:

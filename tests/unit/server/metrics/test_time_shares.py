@@ -4,6 +4,7 @@ import pytest
 from tests.unit.server.aggregator_bench import update_arrived
 from tests.unit.server.metrics.simulated_job import SimulatedJob, release
 
+from fedward_protocol.reasons import Reason
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
 
@@ -133,3 +134,23 @@ def test_a_round_that_is_opened_again_counts_neither_the_work_nor_the_wait_befor
     round_.at(500, events.AttemptStarted, attempt=2, plan=round_.job.plan.digest())
     round_.arrive(531, "east")  # its stored update, with the report of 37 seconds
     assert round_.end(600)["east"] == {"idle": 69, "unaccounted": 31}
+
+
+def test_no_site_is_idle_while_it_repeats_a_round_whose_sum_could_not_be_unmasked():
+    round_ = Round(is_secure=True)
+    for site in SITES:
+        round_.at(33, events.UpdateReady, site=site)
+    round_.agree(33, SITES)
+    for site in SITES:
+        round_.arrive(37, site)
+    round_.at(37, events.RoundClosed, round=1, counted=dict.fromkeys(SITES, b""), missing=(), why="")
+    for site in SITES:
+        round_.at(38, events.SumPosted, site=site, step=Step.REVEAL, data=b"")
+    round_.at(39, events.JobFailed, reason=Reason.SECURE_AGGREGATION_FAILED, message="")
+    round_.at(500, events.AttemptStarted, attempt=2, plan=round_.job.plan.digest())
+    for site in SITES:
+        round_.at(533, events.UpdateReady, site=site)
+    round_.agree(533, SITES)
+    for site in SITES:
+        round_.arrive(537, site)
+    assert round_.end(600)["east"] == shares(32, 5, 63)
