@@ -176,7 +176,8 @@ def contradictions(plan: Plan, earlier: EarlierModel) -> list[Finding]:
         theirs |= _arguments(earlier.plan, plan)
     if not only_evaluates:  # the weights are the same without these
         del own["training.fitWindows"], own["training.robustScaling"], own["training.mirrorPrediction"]
-        del own["data.decisionWeights"], own["data.classLevel"], own["training.uprightSlices"]
+        del own["data.decisionWeights"], own["data.classLevel"]
+        del own["training.uprightSlices"]  # it changes few datasets, and the earlier rule is wrong for those
         own.pop("training.mirror", None)
         own.pop("model.network.args.mirror_axis", None)
     if plan.training.initial_outputs:  # the task has its own words for a change of regions

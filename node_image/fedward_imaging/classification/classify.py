@@ -34,7 +34,7 @@ from fedward_imaging.classification.scan_network import LinearHead, ScanNetwork,
 from fedward_imaging.classification.slices import as_viewed, cut_into_pictures
 from fedward_imaging.damage.extreme_values import repair_image
 from fedward_imaging.datasets.checking.lesion_box import largest_lesion
-from fedward_imaging.io.grids import Grid, coincide, is_on_body_axes, nifti_affine
+from fedward_imaging.io.grids import Grid, coincide, is_on_body_axes, nifti_affine, nifti_unit, scaled
 from fedward_imaging.io.palettes import mask_numbers, palette_of
 from fedward_imaging.training.dinov2 import is_published
 from fedward_protocol.decision import predicted_class
@@ -136,9 +136,11 @@ class Classifier:
         scalings = [_scaling(each) for each in settings["scalings"]]
         if self.needs_mask != (mask is not None):
             raise ValueError("the model takes no mask" if mask else "the model classifies a lesion; give its mask")
-        is_turned = is_on_body_axes(image, grid.ras_affine) if settings.get("upright_slices") else grid.is_turned
+        # The grid stays in the file's unit, because a mask often has its scan's numbers without their unit.
+        affine = grid.ras_affine if grid.is_picture else scaled(grid.ras_affine, nifti_unit(grid.header))
+        is_turned = is_on_body_axes(image, affine) if settings.get("upright_slices") else grid.is_turned
         if mask is not None:
-            crop = crop_around(image, _read_lesion(Path(mask), mask_values, grid, image.shape[1:]), grid.ras_affine)
+            crop = crop_around(image, _read_lesion(Path(mask), mask_values, grid, image.shape[1:]), affine)
             crop = repair_image(as_viewed(crop, is_turned=is_turned), settings["repaired_channels"])
             return pictures_of_crop(crop, settings["patch"], scalings).float()
         image = repair_image(as_viewed(image, is_turned=is_turned), settings["repaired_channels"])
@@ -213,7 +215,7 @@ def _read_nifti(file: Path) -> tuple[NDArray[Any], Grid]:
     loaded: Any = nibabel.load(file)
     shape = (*loaded.shape, 1)[:3]
     affine, _ = nifti_affine(loaded.header)
-    return loaded.get_fdata(dtype=np.float32).reshape(*shape, -1), Grid(shape, affine)
+    return loaded.get_fdata(dtype=np.float32).reshape(*shape, -1), Grid(shape, affine, header=loaded.header)
 
 
 def _read_picture(

@@ -13,12 +13,10 @@ import numpy as np
 from numpy.lib.recfunctions import structured_to_unstructured
 from numpy.typing import NDArray
 
-from fedward_imaging.io.grids import Grid, nifti_affine, qform_of, scaled
+from fedward_imaging.io.grids import Grid, nifti_affine, nifti_unit, qform_of, scaled
 from fedward_imaging.io.image_file import ImageFile, check_size, unreadable, with_four_axes
 from fedward_protocol.findings import Code
 
-_UNITS = {1: 1e3, 3: 1e-3}
-"""The millimetres in a metre and in a micrometre, by their code in the lowest three bits of xyzt_units."""
 _BEST_COMPRESSION = 1032
 """The highest compression ratio that deflate can reach."""
 _CHUNK_VOXELS = 1 << 19
@@ -87,7 +85,7 @@ def _geometry(stored: Any) -> ImageFile:
     if not isinstance(stored.header, nibabel.Nifti1Header):
         return ImageFile(np.empty(0), Grid(shape, stored.affine.astype(np.float64)), step=step)
     header: Any = stored.header
-    unit = _UNITS.get(int(header["xyzt_units"]) & 0b111, 1.0)
+    unit = nifti_unit(header)
     affine, deciding_field = nifti_affine(header)
     file = ImageFile(np.empty(0), Grid(shape, scaled(affine, unit), header=header), unit, step=step)
     if header["sform_code"] and (qform := qform_of(header)) is not None:

@@ -22,6 +22,8 @@ SHOWN[0, 0] = 0
 WITH_AIR = np.where(SHOWN == 0, -1000, SHOWN).astype(np.int16)
 BARE = np.diag([0.5, 0.5, 1, 1])
 PLACED = nibabel.affines.from_matvec(BARE[:3, :3], [-7, -3, 20])
+CROPPED = nibabel.Nifti1Image(np.zeros((64, 64, 1), np.int16), BARE).slicer[9:37, 5:19].affine
+OFF_CENTRE = nibabel.affines.from_matvec(BARE[:3, :3], [7, 3, 20])
 CORONAL = PLACED[[0, 2, 1, 3]]
 ORDERS = ("RAS", "LPS", "LAS", "RPI", "ARS", "SPL")
 SETTINGS = {"args": {"trained_blocks": 1}, "patch": [28, 14]}
@@ -45,17 +47,26 @@ def inputs(path, plan):
     return [256 * pictures_of_scan(scan, plan)[0, 0].float().numpy() for scan in scans]
 
 
+def bundle_of(plan, tmp_path, monkeypatch):
+    folder = Folder(tmp_path / "run")
+    folder.make()
+    agent.create_model(plan, tmp_path).rename(folder.model)
+    write_classifier_bundle(folder, plan, {})
+    return exported_classifier(folder.bundle, monkeypatch)
+
+
 @pytest.mark.parametrize(
     ("values", "affine"),
     [
-        (SHOWN.T[::-1, ::-1], PLACED),
-        (SHOWN.T[::-1, ::-1], CORONAL),
-        (SHOWN.T[::-1, ::-1], np.diag([0.5, 0.5, 4, 1])),
-        (WITH_AIR.T[::-1, ::-1], BARE),
-        (SHOWN.T, BARE),
-        (WITH_AIR.T, np.eye(4)),
+        pytest.param(SHOWN.T[::-1, ::-1], PLACED, id="MR"),
+        pytest.param(SHOWN.T[::-1, ::-1], OFF_CENTRE, id="MR beside the scanner's origin"),
+        pytest.param(SHOWN.T[::-1, ::-1], CORONAL, id="coronal MR"),
+        pytest.param(SHOWN.T[::-1, ::-1], np.diag([0.5, 0.5, 4, 1]), id="MR without a position"),
+        pytest.param(WITH_AIR.T[::-1, ::-1], BARE, id="CT without a position"),
+        pytest.param(SHOWN.T, BARE, id="radiograph"),
+        pytest.param(SHOWN.T, CROPPED, id="cropped radiograph"),
+        pytest.param(WITH_AIR.T, np.eye(4), id="converted picture"),
     ],
-    ids=["MR", "coronal MR", "MR without a position", "CT without a position", "radiograph", "converted picture"],
 )
 def test_a_classifier_receives_a_slice_as_its_png(values, affine, tmp_path):
     plan = classifier_plan(uprightSlices=True, **SETTINGS)
@@ -69,13 +80,42 @@ def test_a_classifier_receives_a_slice_as_its_png(values, affine, tmp_path):
 @pytest.mark.parametrize(("is_upright", "of_ras"), [(True, SHOWN), (None, SHOWN[::-1, ::-1])], ids=["new", "stored"])
 def test_a_model_and_its_bundle_keep_the_rule_of_their_plan(is_upright, of_ras, tmp_path, monkeypatch):
     plan = classifier_plan(uprightSlices=is_upright, **SETTINGS)
-    folder = Folder(tmp_path / "run")
-    folder.make()
-    agent.create_model(plan, tmp_path).rename(folder.model)
-    write_classifier_bundle(folder, plan, {})
-    classifier = exported_classifier(folder.bundle, monkeypatch)
+    classifier = bundle_of(plan, tmp_path, monkeypatch)
 
     for order, expected in {"RAS": of_ras, "LPS": SHOWN}.items():
         path = save(tmp_path / f"{order}.nii", SHOWN.T[::-1, ::-1], PLACED, order)
         for found in [*inputs(path, plan), 256 * classifier.pictures(path)[0, 0].numpy()]:
             np.testing.assert_allclose(found, expected, atol=0.2, err_msg=order)
+
+
+@pytest.mark.parametrize(
+    ("unit", "spacing", "values"),
+    [("meter", [0.0005, 0.0005, 0.004], SHOWN.T[::-1, ::-1]), ("micron", [0.5, 0.5, 4], SHOWN.T)],
+    ids=["MR in metres", "microscopy"],
+)
+def test_a_model_and_its_bundle_judge_a_header_in_millimetres(unit, spacing, values, tmp_path, monkeypatch):
+    plan = classifier_plan(uprightSlices=True, **SETTINGS)
+    path = tmp_path / "slice.nii"
+    image = nibabel.Nifti1Image(values[..., None], np.diag([*spacing, 1]))
+    image.header.set_xyzt_units(unit)
+    nibabel.save(image, path)
+
+    for found in [*inputs(path, plan), 256 * bundle_of(plan, tmp_path, monkeypatch).pictures(path)[0, 0].numpy()]:
+        np.testing.assert_allclose(found, SHOWN, atol=0.2)
+
+
+def test_a_bundle_crops_a_lesion_alike_in_metres_and_millimetres(tmp_path, monkeypatch):
+    plan = classifier_plan(lesion="mass", **SETTINGS | {"patch": [28, 28, 3]})
+    classifier = bundle_of(plan, tmp_path, monkeypatch)
+    scan = np.random.default_rng(0).integers(0, 256, (24, 24, 24)).astype(np.int16)
+    mask = np.pad(np.ones((4, 4, 4), np.uint8), 10)
+
+    found = []
+    for unit, size in {"mm": 2, "meter": 0.002}.items():
+        for name, values in {"scan.nii": scan, "mask.nii": mask}.items():
+            image = nibabel.Nifti1Image(values, np.diag([size, size, size, 1]))
+            image.header.set_xyzt_units(unit)
+            nibabel.save(image, tmp_path / name)
+        found.append(classifier.pictures(tmp_path / "scan.nii", mask=tmp_path / "mask.nii").numpy())
+
+    np.testing.assert_array_equal(*found)
