@@ -69,6 +69,7 @@ gateway:
   env: []
 
 # Counts the usable cases of each dataset. For the resources of training, see limits in the policy.
+# The check of the speed has the same resources. A limit below one CPU core can make a GPU seem slower than it is.
 inspection:
   resources:
     requests: {cpu: 500m, memory: 512Mi}

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from fedward_autoconfig.estimate.costs import GPU, Machine
-from fedward_operator.api.job import Resources
+from fedward_operator.api.job import PodTemplate, Resources
 from fedward_operator.api.site import Devices
 from fedward_protocol.quantities import parse_quantity
 
 
-def machine_of(requested: Resources, devices: Devices | None, *, has_gpu: bool) -> Machine:
+def machine_of(requested: Resources, pod: PodTemplate, devices: Devices | None, *, has_gpu: bool) -> Machine:
     """Return a trainer's machine, from what its job requests and what its site has measured."""
+    if pod.node_selector:
+        # The site has measured a node that its policy selects, which need not be one of this job's.
+        devices = None
     cpu = devices.cpu if devices else None
     gpu = devices.gpu if devices and has_gpu else None
     return Machine(

@@ -421,6 +421,7 @@ def _head_conflicts(model: Model, training: Training) -> Iterator[tuple[str, str
         "model.local": model.local,
         "model.trainable": model.trainable,
         "training.localSteps": training.local_steps,
+        "training.stepShares": training.step_shares,
         "training.proximal": training.proximal,
         "training.augmentation": training.augmentation,
     }

@@ -48,5 +48,6 @@ def refused_fields(training: Training) -> list[str]:
         "training.augmentation": training.augmentation,
         "training.updateRms": training.update_rms,
         "training.localSteps": (training.local_steps or 1) > 1,
+        "training.stepShares": training.step_shares,
     }
     return [field for field, value in values.items() if value]

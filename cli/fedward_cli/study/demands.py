@@ -76,7 +76,7 @@ def warnings(subject: Subject) -> Iterator[str]:
 def _machine(subject: Subject) -> Machine:
     requests_gpu = subject.resources.gpu is not None and subject.resources.gpu.count > 0
     allocates_gpu = subject.policy is not None and subject.policy.gpus is not None
-    return machine_of(subject.resources, subject.devices, has_gpu=requests_gpu and allocates_gpu)
+    return machine_of(subject.resources, subject.pod_template, subject.devices, has_gpu=requests_gpu and allocates_gpu)
 
 
 def _computing_seconds(subject: Subject) -> float | None:

@@ -105,6 +105,7 @@ class DeviceCheck(Resource):
     measured: Devices | None = Field(None, description="What the hub receives, with limits.cpu as the cores if set")
     was_slower: bool | None = Field(None, description="The last check was slower; the next one decides the classes")
     message: Sentence | None = Field(None, description="Why the last check is incomplete")
+    failures: Count | None = Field(None, description="Incomplete checks in a row")
 
 
 class SitePolicyStatus(Resource):

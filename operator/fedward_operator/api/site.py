@@ -11,6 +11,7 @@ from fedward_protocol.datasets.inspection import LONGEST_REPORT, REPORT_PARTS, C
 from fedward_protocol.plan import Name
 
 Warnings = Annotated[dict[CamelCase, Count], Field(max_length=64)]
+FEWEST_CORES = 0.001
 MOST_CORES = 4096
 
 
@@ -29,7 +30,9 @@ class PublishedDataset(Resource):
 class MeasuredCpu(Resource):
     """The CPU of a trainer."""
 
-    cores: float = Field(gt=0, le=MOST_CORES, description="The policy's limit, or else the cores of the node")
+    cores: float = Field(
+        ge=FEWEST_CORES, le=MOST_CORES, description="The policy's limit, or else the cores of the node"
+    )
     step_seconds: float = Field(ge=1e-3, le=1e6, description="A step of the default plan on one core, as a class")
     mobile_net_seconds: float | None = Field(
         None, ge=1e-3, le=1e6, description="As much arithmetic in a MobileNet, as a class"

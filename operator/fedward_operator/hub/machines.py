@@ -20,7 +20,7 @@ def site_machines(spec: FederatedJobSpec, heartbeats: Mapping[str, Heartbeat | N
     machines = {}
     for site, heartbeat in heartbeats.items():
         devices = heartbeat.offer.devices if heartbeat else None
-        machines[site] = machine_of(spec.resources, devices, has_gpu=site in with_gpu)
+        machines[site] = machine_of(spec.resources, spec.pod_template, devices, has_gpu=site in with_gpu)
     return machines
 
 

@@ -17,7 +17,7 @@ from pydantic import ValidationError
 
 from fedward_operator.api.policy import SitePolicySpec
 from fedward_operator.api.policy_status import DeviceCheck
-from fedward_operator.api.site import MOST_CORES, Devices, MeasuredCpu, MeasuredGpu
+from fedward_operator.api.site import FEWEST_CORES, MOST_CORES, Devices, MeasuredCpu, MeasuredGpu
 from fedward_operator.conditions import read_time, show_time
 from fedward_operator.pods import JobView, PodView, diagnose
 from fedward_operator.schedules import closes_in, next_opening
@@ -72,7 +72,9 @@ def decide_check(seen: ObservedCheck) -> CheckDecision:
     before = seen.before
     stop = CheckDecision(before, delete=tuple(job for job in seen.jobs if not job.deleting))
     if before is not None and before.basis == seen.basis:
-        due = (read_time(before.checked_at) or seen.now) + (_RETRY if before.message or before.was_slower else _REPEAT)
+        # A lasting fault must not take a GPU, or start a machine, every hour.
+        is_in_doubt = before.failures == 1 or before.was_slower
+        due = (read_time(before.checked_at) or seen.now) + (_RETRY if is_in_doubt else _REPEAT)
         if seen.now < due:
             return replace(stop, again_s=(due - seen.now).total_seconds())
 
@@ -100,7 +102,8 @@ def offered_devices(policy: SitePolicySpec, check: DeviceCheck | None) -> Device
     measured = _last_measured(policy, check)
     if measured is None or measured.cpu is None or not (limit := float(parse_quantity(policy.limits.cpu or "0"))):
         return measured
-    return measured.model_copy(update={"cpu": measured.cpu.model_copy(update={"cores": min(limit, MOST_CORES)})})
+    cores = min(max(limit, FEWEST_CORES), MOST_CORES)
+    return measured.model_copy(update={"cpu": measured.cpu.model_copy(update={"cores": cores})})
 
 
 def speed_class(seconds: float, earlier: float | None = None) -> float:
@@ -162,12 +165,14 @@ def _is_slower(now: Devices, before: Devices) -> bool:
 
 
 def _checked(seen: ObservedCheck, measured: Devices | None, message: str | None) -> DeviceCheck:
+    earlier_failures = seen.before.failures if seen.before and seen.before.basis == seen.basis else None
     return DeviceCheck(
         basis=seen.basis,
         hardware=_hardware(seen.policy),
         checked_at=show_time(seen.now),
         measured=measured,
         message=message,
+        failures=(earlier_failures or 0) + 1 if message else None,
     )
 
 

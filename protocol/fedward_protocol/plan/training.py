@@ -18,6 +18,8 @@ MUON_ROUND_STEPS = 12
 """The fewest steps in a round with Muon. In `bench recipes`, Muon can fail in shorter rounds."""
 MUON_FEWEST_CHANNELS = 8
 """The fewest input channels of a kernel that Muon updates. One with fewer is depthwise, or reads the image."""
+_SMALLEST_STEP_SHARE = 1 / 8
+"""With less at all sites but one, a hub could make a secure sum consist almost wholly of that one's update."""
 _FIRST_CENTERING_STEP = 0.25
 _CENTERING_DECAY = 0.85
 
@@ -194,11 +196,11 @@ class Training(Frozen):
     ) = None
     step_shares: (
         Annotated[
-            dict[Name, Annotated[float, Field(gt=0, le=1)]],
+            dict[Name, Annotated[float, Field(ge=_SMALLEST_STEP_SHARE, le=1)]],
             Field(
                 max_length=256,
-                description="Built-in task: by site, the share of its steps that it takes. A hub chooses them for the "
-                "slow sites of an automatic job; {} keeps all steps",
+                description="Built-in task: by site, the share of its steps that it takes, at least 0.125. A hub "
+                "chooses them for the slow sites of an automatic job; {} keeps all steps",
             ),
         ]
         | None

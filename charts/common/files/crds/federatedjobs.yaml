@@ -560,8 +560,8 @@ spec:
                     maximum: 1000000
                   stepShares:
                     type: object
-                    description: 'Built-in task: by site, the share of its steps that it takes. A hub chooses them for the
-                      slow sites of an automatic job; {} keeps all steps'
+                    description: 'Built-in task: by site, the share of its steps that it takes, at least 0.125. A hub chooses
+                      them for the slow sites of an automatic job; {} keeps all steps'
                     maxProperties: 256
                     x-kubernetes-preserve-unknown-fields: true
                   proximal:

@@ -114,9 +114,8 @@ spec:
                       cores:
                         type: number
                         description: The policy's limit, or else the cores of the node
+                        minimum: 0.001
                         maximum: 4096
-                        minimum: 0
-                        exclusiveMinimum: true
                       stepSeconds:
                         type: number
                         description: A step of the default plan on one core, as a class

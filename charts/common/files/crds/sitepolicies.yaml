@@ -1630,9 +1630,8 @@ spec:
                           cores:
                             type: number
                             description: The policy's limit, or else the cores of the node
+                            minimum: 0.001
                             maximum: 4096
-                            minimum: 0
-                            exclusiveMinimum: true
                           stepSeconds:
                             type: number
                             description: A step of the default plan on one core, as a class
@@ -1666,6 +1665,11 @@ spec:
                     type: string
                     description: Why the last check is incomplete
                     maxLength: 2048
+                  failures:
+                    type: integer
+                    description: Incomplete checks in a row
+                    minimum: 0
+                    maximum: 10000000
               inheritsRules:
                 type: boolean
                 description: 'Always true: datasets inherit single rules'

@@ -163,6 +163,18 @@ async def test_an_automatic_job_reaches_no_site_until_its_step_fits_every_gpu():
     assert await status_with(SLICE, model={"auto": {"memory": advised}}, **ON_GPUS)
 
 
+async def test_a_job_that_selects_its_own_nodes_is_not_held_back_by_the_gpu_of_another_node():
+    assert await status_with(SLICE, podTemplate={"nodeSelector": {"gpu": "large"}}, **ON_GPUS)
+
+
+async def test_an_absurd_number_of_cores_does_not_break_the_planning():
+    hub = Hub()
+    for site in SITES:
+        join(hub, site, sharing(LARGE_SCANS), devices={"cpu": {"cores": 5e-324, "stepSeconds": 1e6}})
+    await settle(hub, spec(model={"auto": {}}, rounds={}))
+    assert find(hub.api.status["conditions"], "Admitted")
+
+
 async def test_a_job_with_its_own_settings_is_warned_of_a_small_gpu():
     large = {"model": {"network": {"name": "DynUNet"}}, "training": {"patch": [128] * 3, "batchSize": 4}}
     status = await status_with(SLICE, rounds={"count": 3}, **large, **ON_GPUS)

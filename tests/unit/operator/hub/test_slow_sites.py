@@ -1,6 +1,7 @@
 """The hub gives a site with a slow device fewer steps, where that shortens the job."""
 
 import pytest
+from pydantic import ValidationError
 from tests.unit.operator.hub.factories import SITES, spec
 from tests.unit.operator.hub.simulated_hub import Hub, join, settle, sharing
 from tests.unit.operator.made_up_statistics import statistics
@@ -95,16 +96,38 @@ async def test_shares_that_cannot_apply_are_refused(training):
 
 
 @pytest.mark.parametrize(
+    "fields",
+    [
+        {"model": {"auto": {}, "network": {"name": "DINOv2Probe"}}},
+        {
+            "model": {"auto": {"effort": "quick"}},
+            "data": {"dataset": "brats", "targets": [{"name": "ill", "classes": ["no", "yes"]}]},
+        },
+    ],
+    ids=["segmentation", "classification"],
+)
+async def test_a_linear_head_refuses_shares_instead_of_ignoring_them(fields):
+    plan, status = await submit((0.2, 0.2, 0.2), training={"stepShares": {FIRST: 0.5}}, **fields)
+    assert plan is None
+    assert "spec.training.stepShares" in find(status["conditions"], "Admitted")["message"]
+
+
+def test_no_plan_can_cut_the_other_sites_until_a_secure_sum_shows_one():
+    with pytest.raises(ValidationError):
+        Training.model_validate({"localSteps": 10_000, "stepShares": {"south": 0.001, "east": 0.001}})
+
+
+@pytest.mark.parametrize(
     ("settings", "min_cases", "work"),
     [
-        ({"localEpochs": 8, "batchSize": 2}, 5, RoundWork(25, 4.0)),
+        ({"localEpochs": 4, "batchSize": 2}, 5, RoundWork(25, 8**0.5)),
         ({"localSteps": 48}, 5, RoundWork(12, 2.0)),
-        ({"localSteps": 180, "warmupSteps": 20}, 5, RoundWork(20, 3.0)),
+        ({"localSteps": 80, "warmupSteps": 20}, 5, RoundWork(20, 2.0)),
         ({"localSteps": 120, "batchSize": 1}, 30, RoundWork(30, 2.0)),
         ({"localSteps": 8}, 5, RoundWork(8, 1.0)),
     ],
     ids=["epochs", "Muon's steps", "warm-up", "minCases", "never more"],
 )
-def test_a_sixteenth_of_the_steps_has_lower_limits(settings, min_cases, work):
-    training = Training.model_validate(settings | {"stepShares": {"north": 1 / 16}})
+def test_an_eighth_of_the_steps_has_lower_limits(settings, min_cases, work):
+    training = Training.model_validate(settings | {"stepShares": {"north": 1 / 8}})
     assert round_work(training, "north", 100, min_cases) == work

@@ -116,6 +116,15 @@ def test_a_failed_check_keeps_the_classes_and_is_tried_again_in_an_hour(report):
     assert (afterwards.again_s, afterwards.delete) == (3600, tuple(ended))
 
 
+def test_a_gpu_that_never_takes_a_step_is_tried_once_more_and_then_daily():
+    result = None
+    delays_h = []
+    for _ in range(3):
+        result = checked(T4 | {"stepSeconds": None}, before=result)
+        delays_h.append(decide_check(seen(before=result, now=read_time(result.checked_at))).again_s / 3600)
+    assert delays_h == [1, 24, 24]
+
+
 async def test_the_check_gets_one_gpu_and_no_scans_and_ends_when_a_trainer_comes(api, caches):
     rules = policy(gpus={"count": 4, "runtimeClassName": "nvidia"})
     caches.policies.put(resource("policy", rules))
