@@ -17,7 +17,6 @@ from fedward_node.gateway.updates import filters
 from fedward_protocol.healthy_sites import limit_weights
 from fedward_protocol.normalisation import is_statistic
 from fedward_protocol.plan import FedAvgM, NormClip, Plan, seed_of
-from fedward_protocol.step_shares import RoundWork
 from fedward_protocol.tensors import TensorFile, Values, write_tensors
 from fedward_server.aggregation import Update, aggregate, initial_moments
 
@@ -49,6 +48,14 @@ class _Change:
 
     def read(self, name: str, start: int, stop: int) -> Values:
         return self.tensors[name].reshape(-1)[start:stop]
+
+
+@dataclass(frozen=True)
+class RoundWork:
+    """A site's own steps in a round, and the factor on the change of its weights."""
+
+    steps: int
+    factor: float = 1.0
 
 
 def federate(

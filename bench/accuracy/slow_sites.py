@@ -36,13 +36,13 @@ from bench import Row
 from bench.accuracy.data_sets import hospitals_in
 from bench.accuracy.mirroring import Study, dice_by_rule, plan_of
 from bench.accuracy.recipes import SMALL_GRIDS
-from bench.accuracy.simulation import federate
+from bench.accuracy.simulation import RoundWork, federate
 from fedward_imaging.datasets.job_cases import JobCases
 from fedward_imaging.segmentation.cases import Item, load_cases
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.training import MUON_ROUND_STEPS
 from fedward_protocol.splits import Split
-from fedward_protocol.step_shares import RoundWork, round_work
+from fedward_protocol.step_shares import steps_of_site
 
 SLOWNESS = 7
 _EXPONENTS = {"plain": 0.0, "root": 0.5, "linear": 1.0}
@@ -132,7 +132,7 @@ def _result(source: Path, out: Path, name: str, arm: str, seed: int) -> dict:
     if not path.exists():
         plan, splits = _loaded(source, out, name)
         plan = plan.model_copy(update={"seed": seed})
-        usual = {site: round_work(plan.training, site, len(split.training)).steps for site, split in splits.items()}
+        usual = {site: steps_of_site(plan.training, site, len(split.training)) for site, split in splits.items()}
         slow, works = _works(usual, arm)
         device = "cuda" if torch.cuda.is_available() else "cpu"
         with tempfile.TemporaryDirectory() as folder:

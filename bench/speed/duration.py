@@ -3,6 +3,7 @@
 `python -m bench duration hours` counts the passes and bytes of four federations, and measures the preprocessing of
 one made-up CT. `python -m bench duration measured` runs a job of a few minutes, and needs an otherwise idle machine.
 `python -m bench duration masking` estimates what masks add to the job at three hospitals with 44 CTs each.
+`python -m bench duration slow` estimates what one slow GPU costs, with and without fewer steps at its site.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from __future__ import annotations
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -21,14 +22,19 @@ from bench.commands import FEDWARD
 from bench.speed import large_scans
 from bench.speed.liver import CASES, LIVER_CT, automatic_plan, liver_statistics
 from bench.speed.made_up_studies import write_volumes
-from fedward_autoconfig.estimate.costs import GPU, ONE_CORE, case_footprint
+from fedward_autoconfig.estimate.costs import GPU, ONE_CORE, Machine, case_footprint
 from fedward_autoconfig.estimate.phases import Phase, SiteEstimate, estimate_site, job_phases
+from fedward_autoconfig.estimate.slow_sites import fit_steps
+from fedward_autoconfig.segmentation.transfers import ASSUMED_STEP_S
+from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.automatic import sourceless_spec
 from fedward_cli.jobs.loading import load_job
 from fedward_cli.jobs.site_data import survey_sites
 from fedward_operator.hub.duration import measured_seconds
+from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.narrow_words import MAX_SITES
+from fedward_protocol.plan import Plan
 from fedward_protocol.plan.transport import MAX_TRANSFERS
 from fedward_server import events
 from fedward_server.connections import Connections
@@ -45,7 +51,7 @@ _HOUR = 3600
 
 
 def rows(*parts: str) -> Iterator[Row]:
-    known = {"hours": hours, "measured": measured, "masking": masking}
+    known = {"hours": hours, "measured": measured, "masking": masking, "slow": slow}
     if not known.keys() >= set(parts):
         sys.exit(__doc__)
     for part in parts or known:
@@ -112,6 +118,26 @@ def masking(_: Path) -> Iterator[Row]:
         yield Row("  upload in a round", site.traffic.up / 1e6, "MB")
         yield Row("  share in which the GPU computes", 100 * gpu_share, "%", 85, at_least=True)
     yield Row("masked upload, to the plain one", uploads[1] / uploads[0], "x", 2.1)
+
+
+def slow(_: Path) -> Iterator[Row]:
+    for cases in (100, 100, 100), (300, 100, 100):
+        statistics = {f"site-{number}": liver_statistics(count) for number, count in enumerate(cases)}
+        given = {"model": {"auto": {}}, "data": {"dataset": "liver", "testFraction": _TEST_FRACTION}}
+        plan = automatic_plan(statistics, given)
+        equal = dict.fromkeys(statistics, Machine(has_gpu=True, gpu_step_s=ASSUMED_STEP_S))
+        unequal = equal | {"site-0": Machine(has_gpu=True, gpu_step_s=7 * ASSUMED_STEP_S)}
+        fitted, _choices = fit_steps(given, plan, statistics, unequal, {}, ALL_CAPABILITIES)
+        equal_s = _job_seconds(plan, statistics, equal)
+        yield Row(f"hospitals with {cases} CTs and equal GPUs, estimated", equal_s / _HOUR, "h")
+        yield Row("  the first is seven times slower", _job_seconds(plan, statistics, unequal) / equal_s, "x")
+        shares = fitted.training.step_shares
+        yield Row(f"  with the shares {shares}", _job_seconds(fitted, statistics, unequal) / equal_s, "x", 1.5)
+
+
+def _job_seconds(plan: Plan, statistics: Mapping[str, Statistics], machines: Mapping[str, Machine]) -> float:
+    sites = [estimate_site(plan, statistics[name], machines[name], name=name) for name in statistics]
+    return sum(job_phases([site for site in sites if site]).values())
 
 
 def measured(folder: Path) -> Iterator[Row]:

@@ -1,39 +1,25 @@
-"""The work of a site that takes only a share of its steps, because its device is slow."""
+"""The steps of a site that takes only a share of them, because its device is slow."""
 
 from __future__ import annotations
 
 import math
 from collections.abc import Iterator
-from dataclasses import dataclass
 
 from fedward_protocol.plan import Plan, Training
 from fedward_protocol.plan.training import MUON_ROUND_STEPS
 
 
-@dataclass(frozen=True, slots=True)
-class RoundWork:
-    """A site's optimiser steps in a round, and the factor on the change of its weights."""
+def steps_of_site(training: Training, site: str, cases: int, min_cases: int = 0) -> int:
+    """Return a built-in task's optimiser steps in a round, at a site with so many training cases.
 
-    steps: int
-    factor: float = 1.0
-
-
-def round_work(training: Training, site: str, cases: int, min_cases: int = 0) -> RoundWork:
-    """Return the work of a built-in task at a site with so many training cases.
-
-    A site of `training.stepShares` keeps its warm-up, the steps that Muon needs, and batches of `min_cases` cases.
-
-    Its update is shorter than that of a whole round, so its patients would lose weight in the average. FedNova (Wang et
-    al., 2020) multiplies the update by the ratio of the steps, which suits steps that all point one way. The length of
-    our updates grows with about the root of the steps, so the factor is the root of that ratio.
+    A site of `training.stepShares` keeps its warm-up, the steps that Muon needs, and batches of `min_cases` cases. Its
+    update is not scaled for the missing steps, as FedNova's is (Wang et al., 2020): in `bench slow_sites`, that lowers
+    the Dice, also at that site.
     """
     usual = training.local_steps or training.local_epochs * math.ceil(cases / training.batch_size)
     share = (training.step_shares or {}).get(site, 1)
     fewest = max(MUON_ROUND_STEPS, training.warmup_steps or 0, math.ceil(min_cases / training.batch_size))
-    steps = max(fewest, round(share * usual))
-    if steps >= usual:
-        return RoundWork(usual)
-    return RoundWork(steps, math.sqrt(usual / steps))
+    return min(usual, max(fewest, round(share * usual)))
 
 
 def obstacle_to_shares(plan: Plan) -> str | None:

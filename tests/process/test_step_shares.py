@@ -1,4 +1,4 @@
-"""A site with a share of its steps trains like one with so few steps, and sends a longer update."""
+"""A site with a share of its steps trains like one with so few steps."""
 
 import numpy as np
 import pytest
@@ -25,27 +25,20 @@ def change_of(folder, name, settings, options):
 def check_quarter_of_the_steps(folder, settings, *options):
     short = change_of(folder, "short", (*settings, "training.localSteps=12"), options)
     slowed = ("training.localSteps=48", "training.stepShares={north: 0.25}")
-    scaled = change_of(folder, "slowed", (*settings, *slowed), options)
-    weights = [name for name in short if name.endswith((".weight", ".bias"))]
-    assert max(np.abs(short[name]).max() for name in weights) > 1e-4
-    for name in weights:
-        np.testing.assert_allclose(scaled[name], 2 * short[name], atol=2e-6, err_msg=name)
-    statistics = [name for name in short if ".running_" in name and short[name].any()]
-    for name in statistics:
-        np.testing.assert_array_equal(scaled[name], short[name], err_msg=name)
-    return statistics
+    assert max(np.abs(values).max() for values in short.values()) > 1e-4
+    np.testing.assert_equal(change_of(folder, "slowed", (*settings, *slowed), options), short)
 
 
 @pytest.mark.usefixtures("segmentation_server")
-def test_a_segmentation_doubles_the_change_of_its_weights_but_not_of_its_statistics(tmp_path):
+def test_a_segmentation_takes_its_share_of_the_steps(tmp_path):
     published(MOBILENET_V3)
     write_site(tmp_path / "north", [f"north{number}" for number in range(6)])
     network = f"model.network={{name: MobileNetUNet, pretrained: {MOBILENET_V3.name}}}"
-    assert check_quarter_of_the_steps(tmp_path, (network, "training.patch=[32, 32, 1]"))
+    check_quarter_of_the_steps(tmp_path, (network, "training.patch=[32, 32, 1]"))
 
 
 @pytest.mark.usefixtures("classification_server")
-def test_a_fine_tuned_classifier_doubles_the_change_of_its_weights(tmp_path):
+def test_a_fine_tuned_classifier_takes_its_share_of_the_steps(tmp_path):
     published_backbone()
     write_pictures(tmp_path / "north", 0, 16)
     settings = ("training.patch=[28, 28]", "model.network.args.depth=1", "model.network.args.trained_blocks=1")

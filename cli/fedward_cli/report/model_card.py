@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from fedward_autoconfig.training.methods import RULES_WITHOUT_A_MEAN
 from fedward_cli.folders.model_history import unfitted_sites_by_job
@@ -130,6 +130,8 @@ def _aggregation_notes(plan: Plan) -> Iterator[str]:
         yield f"The server used a momentum of {rule.server_momentum:g}."
     if len(plan.training_sites) > 1:
         yield _weighting(plan)
+    if shares := plan.training.step_shares:
+        yield _shares_note(shares)
 
 
 def _proximal_note(plan: Plan) -> str:
@@ -150,8 +152,9 @@ def _weighting(plan: Plan) -> str:
         weight += f", up to {cap:,}"
     if exponent not in (None, 1):
         weight += f", to the power {exponent:g}"
-    text = f"Each site was weighted by {weight}."
-    if shares := plan.training.step_shares:
-        slowed = ", ".join(f"{site} {share:.0%}" for site, share in shares.items())
-        text += f" Some sites took only a share of their steps, and lengthened their updates for that: {slowed}."
-    return text
+    return f"Each site was weighted by {weight}."
+
+
+def _shares_note(shares: Mapping[str, float]) -> str:
+    slowed = ", ".join(f"{site} {share:.0%}" for site, share in shares.items())
+    return f"Some sites took only about this share of their steps in a round: {slowed}."

@@ -22,7 +22,7 @@ from fedward_protocol.datasets.statistics import DatasetSize, Statistics
 from fedward_protocol.datasets.validation_sample import sample_size
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.transport import MAX_TRANSFERS
-from fedward_protocol.step_shares import round_work
+from fedward_protocol.step_shares import steps_of_site
 from fedward_protocol.workload import CaseCounts, finally_validated, label_checks, tested
 
 _START_S = 20
@@ -219,7 +219,7 @@ def round_steps(plan: Plan, site: Statistics, min_cases: int = 0, name: str = ""
         samples = split_sizes(site.patients, plan.data, min_cases).training
     else:
         samples = _expected_cases(plan, site, min_cases, is_external=False).training
-    return round_work(training, name, samples, min_cases).steps
+    return steps_of_site(training, name, samples, min_cases)
 
 
 def _expected_cases(

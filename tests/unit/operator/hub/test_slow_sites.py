@@ -8,7 +8,7 @@ from tests.unit.operator.made_up_statistics import statistics
 
 from fedward_operator.conditions import find
 from fedward_protocol.plan import Plan, Training
-from fedward_protocol.step_shares import RoundWork, round_work
+from fedward_protocol.step_shares import steps_of_site
 
 LARGE_SCANS = {"extent": (300.0, 300.0, 300.0)}
 FIRST = SITES[0]
@@ -118,16 +118,16 @@ def test_no_plan_can_cut_the_other_sites_until_a_secure_sum_shows_one():
 
 
 @pytest.mark.parametrize(
-    ("settings", "min_cases", "work"),
+    ("settings", "min_cases", "steps"),
     [
-        ({"localEpochs": 4, "batchSize": 2}, 5, RoundWork(25, 8**0.5)),
-        ({"localSteps": 48}, 5, RoundWork(12, 2.0)),
-        ({"localSteps": 80, "warmupSteps": 20}, 5, RoundWork(20, 2.0)),
-        ({"localSteps": 120, "batchSize": 1}, 30, RoundWork(30, 2.0)),
-        ({"localSteps": 8}, 5, RoundWork(8, 1.0)),
+        ({"localEpochs": 4, "batchSize": 2}, 5, 25),
+        ({"localSteps": 48}, 5, 12),
+        ({"localSteps": 80, "warmupSteps": 20}, 5, 20),
+        ({"localSteps": 120, "batchSize": 1}, 30, 30),
+        ({"localSteps": 8}, 5, 8),
     ],
     ids=["epochs", "Muon's steps", "warm-up", "minCases", "never more"],
 )
-def test_an_eighth_of_the_steps_has_lower_limits(settings, min_cases, work):
+def test_an_eighth_of_the_steps_has_lower_limits(settings, min_cases, steps):
     training = Training.model_validate(settings | {"stepShares": {"north": 1 / 8}})
-    assert round_work(training, "north", 100, min_cases) == work
+    assert steps_of_site(training, "north", 100, min_cases) == steps
