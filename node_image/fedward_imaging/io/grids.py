@@ -22,6 +22,8 @@ SAME_SIZE = 0.01
 """The share by which two statements of a voxel's size may differ through rounding."""
 _BELOW_TISSUE = -500
 """The Hounsfield units below which a CT has only air, lung and padding."""
+_MOST_PADDING = 0.25
+"""The share of a picture's edge that padding adds on one side, as when a picture of 1:2 is made square."""
 _UNITS = {1: 1e3, 3: 1e-3}
 """The millimetres in a metre and in a micrometre, by their code in the lowest three bits of xyzt_units."""
 
@@ -194,10 +196,11 @@ def is_on_body_axes(image: NDArray[Any], affine: Affine) -> bool:
     in_voxels = affine[:3] / spacing[:, None]
     is_straight = np.allclose(in_voxels[:, :3], np.eye(3), atol=1e-6)
     is_at_origin = np.abs(in_voxels[:2, 3]).max() <= 1  # MATLAB counts from 1
-    # Cropping moves a picture's origin only along its own edges. A scanner's origin is near the middle of a slice.
-    is_cropped = in_voxels[:2, 3].min() >= -1 and in_voxels[2, 3] == 0
+    # Cropping and padding move a picture's origin only in its plane. A scanner's origin is near the middle of a slice.
+    margin = np.maximum(1, _MOST_PADDING * np.array(image.shape[1:3]))
+    is_reframed = (in_voxels[:2, 3] >= -margin).all() and in_voxels[2, 3] == 0
     has_thickness = spacing[2] > 1 + SAME_SIZE
-    if image.shape[3] > 1 or has_thickness or not (is_straight and (is_at_origin or is_cropped)):
+    if image.shape[3] > 1 or has_thickness or not (is_straight and (is_at_origin or is_reframed)):
         return True
     # A radiograph has such a header too, so only the values can tell. Without a pixel size, it is a converted picture.
     return not np.allclose(spacing, 1) and bool(image.min() < _BELOW_TISSUE and image.max() > 0)

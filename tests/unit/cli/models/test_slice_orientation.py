@@ -23,6 +23,8 @@ WITH_AIR = np.where(SHOWN == 0, -1000, SHOWN).astype(np.int16)
 BARE = np.diag([0.5, 0.5, 1, 1])
 PLACED = nibabel.affines.from_matvec(BARE[:3, :3], [-7, -3, 20])
 CROPPED = nibabel.Nifti1Image(np.zeros((64, 64, 1), np.int16), BARE).slicer[9:37, 5:19].affine
+PADDED = nibabel.affines.from_matvec(BARE[:3, :3], [-2, -1, 0])
+CENTRED = nibabel.affines.from_matvec(BARE[:3, :3], [-7, -3, 0])
 OFF_CENTRE = nibabel.affines.from_matvec(BARE[:3, :3], [7, 3, 20])
 CORONAL = PLACED[[0, 2, 1, 3]]
 ORDERS = ("RAS", "LPS", "LAS", "RPI", "ARS", "SPL")
@@ -60,11 +62,13 @@ def bundle_of(plan, tmp_path, monkeypatch):
     [
         pytest.param(SHOWN.T[::-1, ::-1], PLACED, id="MR"),
         pytest.param(SHOWN.T[::-1, ::-1], OFF_CENTRE, id="MR beside the scanner's origin"),
+        pytest.param(SHOWN.T[::-1, ::-1], CENTRED, id="MR through the scanner's origin"),
         pytest.param(SHOWN.T[::-1, ::-1], CORONAL, id="coronal MR"),
         pytest.param(SHOWN.T[::-1, ::-1], np.diag([0.5, 0.5, 4, 1]), id="MR without a position"),
         pytest.param(WITH_AIR.T[::-1, ::-1], BARE, id="CT without a position"),
         pytest.param(SHOWN.T, BARE, id="radiograph"),
         pytest.param(SHOWN.T, CROPPED, id="cropped radiograph"),
+        pytest.param(SHOWN.T, PADDED, id="padded radiograph"),
         pytest.param(WITH_AIR.T, np.eye(4), id="converted picture"),
     ],
 )
