@@ -2,9 +2,17 @@
 
 from __future__ import annotations
 
+import json
+from datetime import UTC, datetime
+
 import pytest
 from hack.federation.installation import GPU, RESEARCH, ended, pods
 from hack.kube.waiting import wait_until
+
+from fedward_operator.api.policy import SitePolicySpec
+from fedward_operator.site.devices import ObservedCheck, decide_check
+from fedward_operator.site.policy_status import last_check
+from fedward_operator.site.views import view_policy
 
 pytestmark = [pytest.mark.e2e, pytest.mark.thorough]
 
@@ -17,8 +25,7 @@ def submit(federation):
     """Apply jobs that are deleted after the test."""
     made = []
     # The hospital's own check takes a GPU too, whenever its policy has changed.
-    checks = ("get", "jobs", "-n", "north", "-l", "fedward.io/component=device-check", "-o", "name")
-    wait_until("north has checked its devices", lambda: not federation.hospital.kubectl(*checks).strip())
+    wait_until("north has checked its devices", lambda: has_checked_devices(federation.hospital))
 
     def apply(name, sites, **spec):
         made.append(name)
@@ -27,6 +34,16 @@ def submit(federation):
     yield apply
     for name in made:
         federation.hub.kubectl("delete", "fjob", name, "-n", RESEARCH, "--ignore-not-found")
+
+
+def has_checked_devices(hospital):
+    """Return whether the check of north's present policy has a result, and its Job is gone."""
+    (stored,) = json.loads(hospital.kubectl("get", "sitepolicy", "-n", "north", "-o", "json"))["items"]
+    policy = view_policy(stored)
+    spec = SitePolicySpec.model_validate(policy.spec)
+    seen = ObservedCheck(spec, policy.inspect, last_check(policy), (), (), has_trainer=False, now=datetime.now(UTC))
+    jobs = hospital.kubectl("get", "jobs", "-n", "north", "-l", "fedward.io/component=device-check", "-o", "name")
+    return not decide_check(seen).start and not jobs.strip()
 
 
 def allocatable(federation):
