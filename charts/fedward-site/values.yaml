@@ -69,7 +69,7 @@ gateway:
   env: []
 
 # Counts the usable cases of each dataset. For the resources of training, see limits in the policy.
-# The check of the speed has the same resources. A limit below one CPU core can make a GPU seem slower than it is.
+# The check of the speed has the same resources, except that the policy's limits.cpu replaces a CPU limit.
 inspection:
   resources:
     requests: {cpu: 500m, memory: 512Mi}

@@ -16,6 +16,7 @@ from fedward_cli.cluster import gpu_check
 from fedward_cli.cluster.fetch import reader_pod
 from fedward_node.gateway import main as gateway
 from fedward_operator import main as operator
+from fedward_protocol.quantities import parse_quantity
 
 pytestmark = pytest.mark.charts
 
@@ -192,3 +193,8 @@ def test_argo_cd_prunes_no_definition_and_no_volume(part: str, common: str, othe
     manifests = render(part, values={"commonAnnotations": {key: common}} if common else {})
     kept = [each for each in manifests if each["kind"] in ("CustomResourceDefinition", "PersistentVolumeClaim")]
     assert {each["metadata"]["annotations"][key] for each in kept} == {f"Prune=false,Delete=false{others}"}
+
+
+def test_the_gpu_check_has_a_whole_core_with_which_to_time_a_step() -> None:
+    pod = pods_of_commands("site", next(iter(cases("site"))))["gpu-check"]
+    assert parse_quantity(pod["spec"]["containers"][0]["resources"]["limits"]["cpu"]) >= 1

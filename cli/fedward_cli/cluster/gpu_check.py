@@ -69,7 +69,8 @@ def _pod(namespace: str, run: Kubectl) -> Manifest:
     container = pods.restricted_container(COMPONENT, settings["--trainer-image"], ["gpu"], [pods.mount("tmp")])
     # The pod reserves what a trainer would, so that it waits if the policy's limits fit no node.
     reserved = {name.replace("_", "-"): limit for name, limit in policy.limits if limit}
-    container["resources"] = {"limits": {"cpu": "500m", "memory": "3Gi", **reserved, gpu_resource(gpus): "1"}}
+    # With less than a core, the timed steps would wait for the CPU.
+    container["resources"] = {"limits": {"cpu": "1", "memory": "3Gi", **reserved, gpu_resource(gpus): "1"}}
     template = json.loads(settings["--pod-template"])
     labels = {naming.LABEL_COMPONENT: COMPONENT}
     pod = pods.restricted_pod(template, labels, [container], [{"name": "tmp", "emptyDir": {}}])

@@ -433,14 +433,21 @@ def device_check_job(owner: PolicyView, policy: SitePolicySpec, basis: str, sett
     pod = restricted_pod(settings.pod_template, labels, [container], [{"name": "tmp", "emptyDir": {}}])
     pod["spec"]["terminationGracePeriodSeconds"] = 1  # a trainer may wait for its GPU
     (container,) = pod["spec"]["containers"]
+    reserved = container.get("resources") or {}
+    requests = dict(reserved.get("requests") or {})
+    limits = dict(reserved.get("limits") or {})
+    if "cpu" in limits:
+        # The inspections' limit would count as a trainer's cores, and lengthen the GPU's step. A quota may need one.
+        del limits["cpu"]
+        if policy.limits.cpu:
+            requests["cpu"] = limits["cpu"] = policy.limits.cpu
     if policy.gpus is None:
         container["env"] = [{"name": "NVIDIA_VISIBLE_DEVICES", "value": "void"}]
     else:
-        reserved = container.get("resources") or {}
-        limits = (reserved.get("limits") or {}) | {gpu_resource(policy.gpus): "1"}
-        container["resources"] = reserved | {"limits": limits}
+        limits[gpu_resource(policy.gpus)] = "1"
         if policy.gpus.runtime_class_name:
             pod["spec"]["runtimeClassName"] = policy.gpus.runtime_class_name
+    container["resources"] = reserved | {"requests": requests, "limits": limits}
     place(pod, policy)
     spec = {"backoffLimit": 0, "activeDeadlineSeconds": _DEVICE_CHECK_S, "template": pod}
     manifest = _owned(kinds.JOB, f"{devices.COMPONENT}-{basis[:8]}", owner, labels, settings, spec=spec)

@@ -244,3 +244,17 @@ def test_trainers_with_and_without_a_gpu_are_placed_like_inspections(rules, gpus
     taints = ["research"] if rules["gpus"] is None else ["research", "nvidia.com/gpu"]
     for pod in (manifest["spec"]["template"]["spec"], inspection(**rules)):
         assert (pod["nodeSelector"], [each["key"] for each in pod["tolerations"]]) == (NODES["nodeSelector"], taints)
+
+
+@pytest.mark.parametrize(("limits", "requested", "limit"), [({}, "100m", None), ({"cpu": "4"}, "4", "4")])
+def test_the_inspections_cpu_limit_does_not_slow_the_device_check(limits, requested, limit):
+    of_inspections = {"requests": {"cpu": "100m"}, "limits": {"cpu": "500m", "memory": "8Gi"}}
+    settings = replace(SETTINGS, pod_template={"spec": {"containers": [{"resources": of_inspections}]}})
+    rules = policy(limits=limits)
+
+    job = resources.device_check_job(view_policy(resource("policy", rules)), rules, "0" * 32, settings)
+
+    given = job["spec"]["template"]["spec"]["containers"][0]["resources"]
+    assert (given["requests"]["cpu"], given["limits"].get("cpu")) == (requested, limit)
+    assert given["limits"]["memory"] == "8Gi"
+    assert inspection(settings)["containers"][0]["resources"]["limits"]["cpu"] == "500m"
