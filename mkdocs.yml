@@ -86,8 +86,8 @@ nav:
       - Alerts: reference/alerts.md
       - Prometheus metrics: reference/metrics.md
       - The project:
-          - Advisories: reference/advisories.md
           - Changelog: reference/changelog.md
+          - Advisories: reference/advisories.md
           - Contributing: project/contributing.md
           - Tests: project/tests.md
           - Samples of stored formats: project/stored-samples.md

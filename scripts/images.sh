@@ -178,7 +178,7 @@ if command -v flock >/dev/null; then flock 9; fi  # macOS has none; run one buil
 if [ "${1:-}" = --bundle ]; then
   build_images "${images[@]}"
   mkdir -p "$(dirname "$2")"
-  tar -cf "$2" --exclude=digests.txt charts docs CHANGELOG.md examples/import-job.yaml \
+  tar -cf "$2" --exclude=digests.txt charts docs CHANGELOG.md ADVISORIES.md examples/import-job.yaml \
     scripts/{push_images,site_server}.sh -C "$cache" "${images[@]/%/.tar}"
 elif [ "${1:-}" = --push ]; then
   [ -n "${2:-}" ] || fail "name a registry that your cluster can reach: make push REGISTRY=registry.example.org/fedward"

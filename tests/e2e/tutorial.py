@@ -193,7 +193,8 @@ def test_the_commands_for_a_hospital_without_internet_work(registry, clone):
     assert digests[0].rpartition("@")[0].rpartition(":")[2] in printed.splitlines()[-1], "the command's version"
     named = set(re.findall(r"docs/[\w/-]+\.md", (clone / "bundle/scripts/site_server.sh").read_text()))
     assert named
-    assert [page for page in (*named, "CHANGELOG.md") if not (clone / "bundle" / page).exists()] == []
+    pages = (*named, "CHANGELOG.md", "ADVISORIES.md")
+    assert [page for page in pages if not (clone / "bundle" / page).exists()] == []
 
 
 def test_nothing_is_installed_without_consent_or_over_another_installation(bare, clone):

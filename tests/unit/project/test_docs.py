@@ -203,7 +203,7 @@ def test_the_manuals_call_for_a_framework_is_that_of_the_tested_example(call, ex
 
 
 def test_the_advisories_first_table_leads_to_every_section_with_a_row_for_a_release():
-    index, *sections = re.split(r"(?m)^## ", (ROOT / "docs/reference/advisories.md").read_text())
+    index, *sections = re.split(r"(?m)^## ", (ROOT / "ADVISORIES.md").read_text())
     rows = re.compile(r"(?m)^\| (0\.\d+) \|(.*)")
     linked = {(release, anchor) for release, row in rows.findall(index) for anchor in re.findall(r"\(#(.*?)\)", row)}
     present = set()

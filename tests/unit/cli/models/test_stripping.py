@@ -44,7 +44,7 @@ def weights(tmp_path):
 
 def stripped(weights):
     copy = weights.with_name(f"copy of {weights.name}")
-    (command,) = tutorials.commands("reference/advisories.md", "Models of 0.5 show whose scans trained them")
+    (command,) = tutorials.commands("../ADVISORIES.md", "Models of 0.5 show whose scans trained them")
     fedward(*({"MODEL": weights, "COPY": copy}.get(each, each) for each in shlex.split(command)[1:]))
     return copy
 
