@@ -30,7 +30,7 @@ USES = {
     "tracking": ["python -c 'from mlflow import MlflowClient'"],
     "tracker": ["python -c 'import fedward_cli.tracking.__main__, fedward_cli.tracking.mlflow_run'"],
     "imaging": ["python -c 'import fedward_imaging.survey, fedward_imaging.io.writing'"],
-    "dicom": ["python -c 'import fedward_imaging.importing.dicomweb'"],
+    "dicom": ["python -c 'import fedward_import.importing.dicomweb'"],
     "node": ["python -m fedward_node.trainer inspect --data north --report counts.json"],
     "phantom": ["python -c 'import fedward_cli.data.phantom'"],
     "cli": ["fedward data check north", "fedward plan --site north=north", "kubectl-fedward --version"],

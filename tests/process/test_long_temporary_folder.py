@@ -18,7 +18,7 @@ multiprocessing.connection.Listener().close()
 assert tempfile.gettempdir() == os.environ["TMPDIR"]
 """
 IMPORT = """
-from fedward_imaging.importing.workers import Workers
+from fedward_import.importing.workers import Workers
 print(*Workers(1).map(abs, [-2]))
 """
 

@@ -96,7 +96,7 @@ def import_dicom(
 
     Faces and burnt-in text are not removed. Exits with 1 if anything could not be imported.
     """
-    from fedward_imaging.importing.workers import warm_up
+    from fedward_import.importing.workers import warm_up
 
     if out is None and not dry_run:
         raise InputError("give the dataset's folder after the source, or --dry-run")

@@ -8,9 +8,9 @@ from shlex import quote
 
 from fedward_cli.data.import_text import finding_lines
 from fedward_cli.errors import InputError, visible
-from fedward_imaging.importing.annotations.export import Export
-from fedward_imaging.importing.annotations.run import import_annotations
-from fedward_imaging.importing.report import CannotImportError, ImportReport, Progress
+from fedward_import.importing.annotations.export import Export
+from fedward_import.importing.annotations.run import import_annotations
+from fedward_import.importing.report import CannotImportError, ImportReport, Progress
 
 
 def run_annotation_import(

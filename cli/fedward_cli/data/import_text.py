@@ -8,10 +8,10 @@ from pathlib import Path
 from shlex import quote
 
 from fedward_cli.errors import visible
-from fedward_imaging.dicom.errors import DicomError
-from fedward_imaging.importing.inventory import Inventory, Kind
-from fedward_imaging.importing.report import Findings, ImportReport
-from fedward_imaging.importing.rules import Rules
+from fedward_import.dicom.errors import DicomError
+from fedward_import.importing.inventory import Inventory, Kind
+from fedward_import.importing.report import Findings, ImportReport
+from fedward_import.importing.rules import Rules
 
 _SHOWN_PLACES = 3
 _SHOWN_STRUCTURES = 12

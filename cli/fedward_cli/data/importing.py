@@ -18,14 +18,14 @@ from fedward_cli.data.rules_file import load_rules
 from fedward_cli.errors import InputError
 from fedward_cli.folders.permissions import output_folder
 from fedward_imaging.cpu import cores
-from fedward_imaging.dicom.files import Source
-from fedward_imaging.importing.annotations.export import find_export
-from fedward_imaging.importing.classes import HospitalTable, read_hospital_table
-from fedward_imaging.importing.migrations import is_begun_by_earlier_release
-from fedward_imaging.importing.report import CannotImportError, ImportReport, Progress
-from fedward_imaging.importing.run import import_dicom, preview
-from fedward_imaging.importing.sources import export_of, list_sources
-from fedward_imaging.importing.state import DOWNLOADS, check_places, default_state
+from fedward_import.dicom.files import Source
+from fedward_import.importing.annotations.export import find_export
+from fedward_import.importing.classes import HospitalTable, read_hospital_table
+from fedward_import.importing.migrations import is_begun_by_earlier_release
+from fedward_import.importing.report import CannotImportError, ImportReport, Progress
+from fedward_import.importing.run import import_dicom, preview
+from fedward_import.importing.sources import export_of, list_sources
+from fedward_import.importing.state import DOWNLOADS, check_places, default_state
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,7 +144,7 @@ def _sources(origin: Origin, state: Path, report: ImportReport, progress: Progre
         raise InputError("a PACS needs --studies FILE, with one Study Instance UID on each line")
     if origin.ca_file and not origin.ca_file.is_file():
         raise InputError(f"--ca-file {origin.ca_file}: there is no such file")
-    from fedward_imaging.importing.dicomweb import Pacs  # slow to load
+    from fedward_import.importing.dicomweb import Pacs  # slow to load
 
     token = partial(read_token, origin.token_file) if origin.token_file else None
     check_once = cache(partial(_check_http_password, origin, state))

@@ -6,7 +6,7 @@ import re
 from pathlib import Path
 
 from fedward_cli.errors import InputError
-from fedward_imaging.importing.report import CannotImportError
+from fedward_import.importing.report import CannotImportError
 from fedward_protocol.parsing.text import readable_text
 
 _MAX_NBYTES = 16 << 20

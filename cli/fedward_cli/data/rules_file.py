@@ -9,7 +9,7 @@ from pydantic import ValidationError
 from pydantic_core import ErrorDetails
 
 from fedward_cli.errors import InputError
-from fedward_imaging.importing.rules import Rules, SeriesFilter, SeriesRule
+from fedward_import.importing.rules import Rules, SeriesFilter, SeriesRule
 from fedward_protocol.parsing.yaml_text import MAX_NBYTES, YamlError, load_all
 
 

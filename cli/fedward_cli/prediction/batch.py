@@ -25,11 +25,11 @@ from fedward_cli.prediction.writer import Writer, settings_of
 from fedward_imaging.datasets import Case, Unused, wanted_channels
 from fedward_imaging.datasets.inputs import find_scans, with_distinct_names, with_incomplete_scans
 from fedward_imaging.datasets.views import Account, Role, account_of_inputs
-from fedward_imaging.dicom.results import Algorithm
 from fedward_imaging.outlines import views_of
 from fedward_imaging.segmentation.probabilities import Probabilities
 from fedward_imaging.segmentation.specification import is_softmax
 from fedward_imaging.training.lean_import import without_optional_packages
+from fedward_import.dicom.results import Algorithm
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.scores.marked_sizes import show_rule
 from fedward_protocol.spreadsheets import csv_text

@@ -15,17 +15,17 @@ from fedward_cli.errors import InputError
 from fedward_imaging.datasets import Case, Volume, plain_channel, wanted_channels
 from fedward_imaging.datasets.inputs import find_scans
 from fedward_imaging.datasets.opening import declared_grid_channel
-from fedward_imaging.dicom.errors import DicomError
-from fedward_imaging.dicom.files import Source
-from fedward_imaging.dicom.headers import Header, read_header
-from fedward_imaging.dicom.photographs import PHOTOGRAPHS
-from fedward_imaging.dicom.series import Series, group_series
-from fedward_imaging.importing.channels import Scan, choose_scans, model_channels, with_grid_first, with_optional
-from fedward_imaging.importing.rules import Rules, SeriesRule
-from fedward_imaging.importing.sources import list_sources
-from fedward_imaging.importing.studies import group_studies
 from fedward_imaging.io.formats import PICTURES, TIFF, ending_of
 from fedward_imaging.training.dimensions import needs_volumes
+from fedward_import.dicom.errors import DicomError
+from fedward_import.dicom.files import Source
+from fedward_import.dicom.headers import Header, read_header
+from fedward_import.dicom.photographs import PHOTOGRAPHS
+from fedward_import.dicom.series import Series, group_series
+from fedward_import.importing.channels import Scan, choose_scans, model_channels, with_grid_first, with_optional
+from fedward_import.importing.rules import Rules, SeriesRule
+from fedward_import.importing.sources import list_sources
+from fedward_import.importing.studies import group_studies
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 

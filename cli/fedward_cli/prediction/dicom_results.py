@@ -17,14 +17,14 @@ from numpy.typing import NDArray
 from fedward_cli.prediction.dicom_inputs import DicomCase
 from fedward_cli.prediction.output import SCRATCH_PREFIX
 from fedward_imaging.datasets import Case, Volume
-from fedward_imaging.dicom.errors import DicomError
-from fedward_imaging.dicom.geometry import Layout
-from fedward_imaging.dicom.results import Algorithm
-from fedward_imaging.dicom.rtstruct_writing import write_rtstruct
-from fedward_imaging.dicom.seg_writing import write_seg
-from fedward_imaging.importing.channels import read_channels
 from fedward_imaging.io.writing import nifti_image
 from fedward_imaging.segmentation.probabilities import Probabilities
+from fedward_import.dicom.errors import DicomError
+from fedward_import.dicom.geometry import Layout
+from fedward_import.dicom.results import Algorithm
+from fedward_import.dicom.rtstruct_writing import write_rtstruct
+from fedward_import.dicom.seg_writing import write_seg
+from fedward_import.importing.channels import read_channels
 
 if TYPE_CHECKING:
     from fedward_imaging.segmentation.prediction.predictor import Prediction, Predictor

@@ -12,10 +12,10 @@ from fedward_cli.prediction.options import Options
 from fedward_cli.prediction.output import first_file
 from fedward_imaging.datasets import Case, explain
 from fedward_imaging.datasets.opening import find_scan_patients
-from fedward_imaging.dicom.headers import SeriesInfo
-from fedward_imaging.importing.people import People, patient_of
-from fedward_imaging.importing.report import Findings
-from fedward_imaging.importing.rules import Rules
+from fedward_import.dicom.headers import SeriesInfo
+from fedward_import.importing.people import People, patient_of
+from fedward_import.importing.report import Findings
+from fedward_import.importing.rules import Rules
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.text import listed

@@ -25,9 +25,9 @@ from fedward_cli.local.cohorts import earlier_runs
 from fedward_cli.local.compare.simulated_sites import source_of_sites
 from fedward_cli.local.erasure import SiteFiles
 from fedward_cli.study.checked_records import datasets_with_record, delete_record, local_records
-from fedward_imaging.importing.erasure import copies_in, state_folders
-from fedward_imaging.importing.report import CannotImportError
-from fedward_imaging.importing.state import PSEUDONYM, default_state, open_records
+from fedward_import.importing.erasure import copies_in, state_folders
+from fedward_import.importing.report import CannotImportError
+from fedward_import.importing.state import PSEUDONYM, default_state, open_records
 from fedward_node.gateway.records import uses_of
 from fedward_node.gateway.storage.cohort_store import CohortStore
 from fedward_protocol.datasets.cohort import PatientUse, key_id

@@ -1,5 +1,5 @@
 """Image files to arrays with geometry, and back.
 
 Formats, grids and resampling belong here, and nothing that uses cases or labels. It needs no torch. DICOM series
-are in `dicom`.
+are in `fedward_import.dicom`.
 """

@@ -28,9 +28,9 @@ NO_TASKS = {
     "cli/fedward_cli/folders/bundle_metadata.py",  # a format of tensors in MONAI's specification
     "node_image/fedward/__init__.py",  # exports the function `classification`
     "node_image/fedward_imaging/datasets/reading/named_masks.py",  # names of folders
-    "node_image/fedward_imaging/importing/annotations/coco.py",  # a field of COCO
-    "node_image/fedward_imaging/importing/annotations/qupath.py",  # a field of QuPath
-    "node_image/fedward_imaging/importing/vocabulary.py",  # words in the descriptions of series
+    "cli/fedward_import/importing/annotations/coco.py",  # a field of COCO
+    "cli/fedward_import/importing/annotations/qupath.py",  # a field of QuPath
+    "cli/fedward_import/importing/vocabulary.py",  # words in the descriptions of series
 }
 """These have a task's name as a word of another meaning."""
 

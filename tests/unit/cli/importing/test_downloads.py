@@ -15,9 +15,9 @@ from pydicom import dcmread, uid
 from tests.unit.cli.importing.exports import LIVER, write_study
 from tests.unit.memory import peak_memory
 
-from fedward_imaging.importing.dicomweb import Pacs
-from fedward_imaging.importing.multipart import only_part
-from fedward_imaging.importing.report import CannotImportError, ImportReport
+from fedward_import.importing.dicomweb import Pacs
+from fedward_import.importing.multipart import only_part
+from fedward_import.importing.report import CannotImportError, ImportReport
 
 LEVELS = {"studies": "StudyInstanceUID", "series": "SeriesInstanceUID", "instances": "SOPInstanceUID"}
 MULTIPART = 'multipart/related; type="application/dicom"; boundary="END"'

@@ -10,8 +10,8 @@ from hack.dicom_files import save, write_seg, write_series
 from pydicom import uid
 from tests.photographs import PHOTOGRAPH, write_photograph
 
-from fedward_imaging.dicom.headers import read_header
-from fedward_imaging.dicom.series import group_series
+from fedward_import.dicom.headers import read_header
+from fedward_import.dicom.series import group_series
 
 OTHER = PHOTOGRAPH[::-1].copy()
 GREY = PHOTOGRAPH[..., 0].copy()

@@ -16,7 +16,7 @@ from hack.dicom_files import save, write_rtstruct
 from tests.unit.cli.importing.exports import BESIDE, INSIDE, LIVER, RULES, assert_labels, contents, write_study
 from tests.unit.imaging.datasets.found import find_cases
 
-from fedward_imaging.importing.workers import Workers
+from fedward_import.importing.workers import Workers
 
 KILLED_AT_THE_FOURTH_FILE = """
 import itertools, os, sys

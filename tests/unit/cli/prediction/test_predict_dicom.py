@@ -14,7 +14,7 @@ from PIL import Image
 from tests.photographs import PHOTOGRAPH, write_photograph
 from tests.unit.cli import trained_models as models
 from tests.unit.cli.trained_models import predict, table, voxels
-from tests.unit.imaging.dicom.reading import OBLIQUE
+from tests.unit.importers.dicom.reading import OBLIQUE
 from tests.unit.node.trainer import program_agent as agent
 from tests.unit.node.trainer.brats_folders import save
 

@@ -12,7 +12,7 @@ from tests.unit.cli import trained_models as models
 from tests.unit.cli.prediction.new_scans import save
 from tests.unit.imaging.datasets.found import find_cases
 from tests.unit.imaging.datasets.sites import declare
-from tests.unit.imaging.dicom.reading import OBLIQUE
+from tests.unit.importers.dicom.reading import OBLIQUE
 from tests.unit.node.trainer import brats_folders as folders
 from tests.unit.node.trainer import program_agent as agent
 

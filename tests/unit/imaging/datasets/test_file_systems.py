@@ -10,7 +10,7 @@ from tests.unit.imaging.datasets.sites import write
 
 from fedward_imaging.datasets import Snapshot
 from fedward_imaging.datasets.legend.summaries import summarise
-from fedward_imaging.importing.sources import list_sources
+from fedward_import.importing.sources import list_sources
 from fedward_protocol.datasets.file_digests import FileDigests
 from fedward_protocol.datasets.opt_out_files import find_lists
 from fedward_protocol.reasons import RefusedError

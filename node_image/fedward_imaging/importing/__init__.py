@@ -1,5 +1,0 @@
-"""Turn a DICOM export into a dataset; `run.import_dicom` puts the steps together.
-
-`dicom` decodes the files. This package selects series, gives pseudonyms and writes a folder, which `datasets` then
-reads like any other.
-"""
