@@ -154,7 +154,7 @@ pictures: setup demo ## draw the pictures of the README and the first tutorial a
 
 bench: setup    ## measure the ratios of docs/reference/benchmarks.md on this machine
 	@$(BIN)/python -m bench
-soak: setup     ## 1,000 masked rounds with kills, cut links, full or lost volumes, restores and renewals (Linux); options in SOAK="--seed 1"
+soak: setup     ## 1,000 rounds of secure aggregation with kills, cut links, full or lost volumes, restores and renewals (Linux); options in SOAK="--seed 1"
 	@unshare --map-root-user --mount $(BIN)/python -m tests.soak $(SOAK)
 
 crds metrics reference wire: setup ## generate custom resource definitions, docs/reference/metrics.md, docs/reference or the gRPC stubs from their sources

@@ -142,7 +142,7 @@ _SENTENCES: dict[Reason, str] = {
     Reason.SUM_BLOCKED: "secure aggregation cannot sum the round at present",
     Reason.GPU_BUSY: "the trainer waits until other programs free the memory of its GPU",
     Reason.QUORUM_LOST: "too few sites are left to reach the quorum",
-    Reason.MASKS_LOST: "too few sites were left to unmask a round",
+    Reason.MASKS_LOST: "too few sites were left to finish a round's secure aggregation",
     Reason.DEADLINE_EXCEEDED: "the job ran longer than activeDeadlineSeconds",
     Reason.BACKOFF_LIMIT_EXCEEDED: "a process failed more often than backoffLimit allows",
     Reason.CANCELLED: "the job was cancelled",

@@ -174,7 +174,7 @@ def check_round(header: pb.UpdateHeader, state: JobState) -> None:
     if (masking := state.masking) is not None:
         is_awaited = state.sum_step == Step.MASK and header.digest == state.sum_id and header.site in masking.members
         if not is_awaited:
-            raise RefusedError(Reason.ROUND_CLOSED, "the update is masked for a void sum")
+            raise RefusedError(Reason.ROUND_CLOSED, "the update belongs to a void secure sum")
     if header.site in state.arrivals:
         raise RefusedError(Reason.ALREADY_SUBMITTED, f"round {header.round}")
 

@@ -191,7 +191,7 @@ class Transfers:
         nbytes = vector_of(state, job.layout, await job.proposed_encoding(state)).nbytes
         check_header(header, job.state, nbytes)
         if header.nbytes != nbytes:
-            raise RefusedError(Reason.MALFORMED, f"a masked update of {header.nbytes} bytes instead of {nbytes}")
+            raise RefusedError(Reason.MALFORMED, f"secure aggregation needs {nbytes} bytes, not {header.nbytes}")
 
     async def _accept(self, header: pb.UpdateHeader, upload: Upload, digest: bytes, started: float) -> None:
         """Check a complete update and record its arrival."""

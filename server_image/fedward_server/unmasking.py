@@ -75,7 +75,7 @@ class UnmaskedMean:
             raise RefusedError(Reason.SECURE_AGGREGATION_FAILED, f"a site posted wrong shares: {error}") from error
         weight = self._vector.total_weight(self._total)
         if weight is None:
-            raise RefusedError(Reason.SECURE_AGGREGATION_FAILED, "the masks do not cancel out")
+            raise RefusedError(Reason.SECURE_AGGREGATION_FAILED, "the sites' uploads do not add up to a valid sum")
         self.weight = weight
 
     def read(self, name: str, start: int, stop: int) -> Values:

@@ -29,8 +29,8 @@ def notes(result: Result) -> Iterator[str]:
         sites = sum(not site.is_external for site in result.sites)
         summed = f"a sum of {summed_sites(network.quorum, sites)}" if network.quorum else "their sum"
         yield (
-            f"Secure aggregation masked the updates, so the hub could read only {summed}. This alone is not a privacy "
-            "guarantee for a patient."
+            f"Secure aggregation hid the single updates, so the hub could read only {summed}. This alone is not a "
+            "privacy guarantee for a patient."
         )
     if network.runs_foreign_code:
         yield (

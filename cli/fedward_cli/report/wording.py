@@ -311,7 +311,7 @@ def healthy_share(result: Result) -> str:
     release = release_of(result.software.removeprefix("fedward ")) or Release(0, 0)
     # Earlier releases fixed the weights before they knew which sites would deliver.
     if result.network and result.network.is_secure and release < Release(0, 14):
-        return "were limited to an eighth of the weight, as estimated before each masked round"
+        return "were limited to an eighth of the weight, as estimated before each round of secure aggregation"
     return "had at most an eighth of the weight"
 
 

@@ -93,7 +93,7 @@ class Protection:
             yield f"Held-out {self.unit}s", _rated(loss, f"; {change_of(loss)}")
         if self.summed_with:
             others = ", ".join(self.summed_with)
-            yield "Test", f"added under masks to those of {others}; the total has no minimum group size"
+            yield "Test", f"added to those of {others} by secure aggregation; the total has no minimum group size"
         if initial := self.terms.get("initial"):
             yield "First weights", f"supplied ({initial[:12]}); what they reveal of patients is not limited"
 
@@ -107,7 +107,7 @@ class Protection:
         elif self.terms:
             yield f"the hub could read only sums of {summed_sites(self.terms['quorum'], self.terms['sites'])}"
         else:
-            yield "they were masked, with a quorum that was not recorded"
+            yield "they left under secure aggregation, whose quorum was not recorded"
 
     def _training(self) -> Iterator[str]:
         if whole_site := loss_of_updates(self.filtered):

@@ -161,7 +161,7 @@ class Summary:
         self._summed.add(test)
         job.protection.add_summed_test(facts, self.site)
         others = ", ".join(job.protection.summed_with)
-        job.history.append((time, f"The test left under masks, for a sum with {others}."))
+        job.history.append((time, f"The test left under secure aggregation, for a sum with {others}."))
         period = self._period(time, facts)
         period.scores += 1
         period.scores_without_noise += 1

@@ -138,7 +138,7 @@ def _visibility(account: Account) -> Iterator[str]:
         yield "The hub's operator and the researcher can see all this."
         if account.sends_updates:
             because = f", because {account.unmasked.cause}" if account.unmasked else ""
-            yield f"Your updates are not masked (no secure aggregation){because}."
+            yield f"Your updates leave without secure aggregation{because}."
 
 
 def _worst_case(account: Account) -> Iterator[str]:

@@ -202,8 +202,9 @@ def _summed_test(account: Account, groups: str) -> Iterator[Leaving]:
         cells.append("the subgroups that are large enough to leave by themselves")
     sites = len(plan.training_sites)
     protection = (
-        f"no noise; masked, so the hub sees only a total of {summed_sites(secure_quorum(sites), sites)}; that total "
-        "has no minimum group size, and shows your cells to whoever knows the others'"
+        "no noise; with secure aggregation, the hub sees only a total of "
+        f"{summed_sites(secure_quorum(sites), sites)}; that total has no minimum group size, and shows your cells to "
+        "whoever knows the others'"
     )
     what = f"Your test results, including groups of a single patient, inside a secure sum: {'; '.join(cells)}"
     yield Leaving(what, "for one model", protection, ("cells", "withheld"), 1)
@@ -291,7 +292,10 @@ def _no_findings(account: Account) -> Iterator[Leaving]:
     yield Leaving(what, "at each connection", protection, ("traits",))
     if allowance.is_masked:
         what = "If a hospital has no findings: your number of training cases, for that hospital's weight"
-        protection = "masked; that hospital and the hub learn at most the totals of those with and without findings"
+        protection = (
+            "with secure aggregation, that hospital and the hub learn at most the totals of those with and without "
+            "findings"
+        )
         yield Leaving(what, "in each round", protection, ("summed_by",))
 
 
@@ -338,7 +342,7 @@ def _before_sums(plan: Plan) -> Iterator[Leaving]:
     if not plan.aggregation.is_secure:
         return
     if not shared_noise.settings_of(plan):
-        what = "Order of magnitude of the update and of any very large change, and whether it fits compact masks"
+        what = "Order of magnitude of the update and of any very large change, and whether it fits a compact encoding"
         facts = ("rounded_norm", "exceeds_model", "missing_bits", "needs_full_encoding")
         protection = "rounded; the other hospitals see the first if an absurdly long update is left out"
         yield Leaving(what, "before each update, even if no sum follows", protection, facts, plan.rounds.count)

@@ -20,7 +20,7 @@ from fedward_cli.study.review import Review, Row
 
 _WIDTH = 100
 _LABEL_WIDTH = 16
-_IN_SHORT_FORM = ("Data", "Program", "Privacy loss", "Masking", "Placement", "Differences")
+_IN_SHORT_FORM = ("Data", "Program", "Privacy loss", "Aggregation", "Placement", "Differences")
 # A reader copies names such as opt-out.txt, so they stay on one line.
 _fill = partial(textwrap.fill, width=_WIDTH, break_on_hyphens=False)
 

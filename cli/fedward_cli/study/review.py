@@ -97,7 +97,7 @@ def review(subject: Subject) -> Review:
         "Other sites": ", ".join(site for site in plan.sites if site != subject.site) or "none",
     }
     if account.sends_updates and account.allowance.is_masked:
-        facts["Masking"] = masking_state(plan, None)
+        facts["Aggregation"] = f"secure aggregation is {masking_state(plan, None)}"
     if split := own_split.describe_split(subject):
         facts["Your split"] = split
     if subject.policy:

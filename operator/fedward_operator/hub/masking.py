@@ -45,15 +45,15 @@ class Unmasked(StrEnum):
 
 
 _CAUSES = {
-    Unmasked.TURNED_OFF: "the job turns masking off (aggregation.secure: false)",
+    Unmasked.TURNED_OFF: "the job sets aggregation.secure: false",
     Unmasked.OWN_FOLDERS: "a run on your own folders has no other party",
     Unmasked.FEW_SITES: "fewer than three sites train",
     Unmasked.MANY_SITES: f"more than {MAX_SITES} sites train",
     Unmasked.ROBUST_RULE: "the job's robust aggregation rule needs the single updates",
     Unmasked.SPARSE_UPDATES: "the job's filters make the updates sparse, and a sum of those shows single sites' values",
-    Unmasked.SMALL_QUORUM: "the job's quorum is too small; masking needs at least three sites, and more than half",
+    Unmasked.SMALL_QUORUM: "the job's quorum is too small; it must be at least three sites, and more than half",
     Unmasked.OLD_SITE: "a site ran version 0.12 when the job was planned",
-    Unmasked.NO_COMMON_TIME: "the sites' schedules never overlap, and masking needs them connected at the same time",
+    Unmasked.NO_COMMON_TIME: "the sites' schedules never overlap, so they are not connected at the same time",
 }
 
 

@@ -38,7 +38,7 @@ def choose_encoding(draft: Draft, geometry: Geometry) -> None:
     if not parameters:
         return
     size = f"an exact update has {_EXACT_BYTES * parameters / 1e6:.0f} MB"
-    reason = f"{size}; rounding each round's change leaves a quarter of that, or half in a masked upload"
+    reason = f"{size}; rounding each round's change leaves a quarter of that, or half with secure aggregation"
     draft.choose("transport.encoding", "int8", reason)
 
 

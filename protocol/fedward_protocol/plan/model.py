@@ -138,7 +138,8 @@ class Model(Frozen):
     trainable: TensorPatterns | None = Field(
         None,
         exclude_if=is_unset,
-        description="Shell patterns of the only tensors that training changes; the others get no noise and no masks",
+        description="Shell patterns of the only tensors that training changes; the others get no noise, and stay out "
+        "of secure aggregation",
     )
 
     def is_local(self, tensor: str) -> bool:

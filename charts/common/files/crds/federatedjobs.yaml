@@ -242,8 +242,8 @@ spec:
                       maxLength: 256
                   trainable:
                     type: array
-                    description: Shell patterns of the only tensors that training changes; the others get no noise and no
-                      masks
+                    description: Shell patterns of the only tensors that training changes; the others get no noise, and stay
+                      out of secure aggregation
                     minItems: 1
                     maxItems: 64
                     items:
@@ -1554,7 +1554,7 @@ spec:
                 minimum: 0
               repeated:
                 type: object
-                description: 'Only in stored jobs: the last round that lost its masks'
+                description: 'Only in stored jobs: the last round whose secure aggregation had to be repeated'
                 required:
                 - round
                 - count

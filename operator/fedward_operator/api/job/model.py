@@ -132,7 +132,8 @@ class ModelSource(Resource):
     trainable: TensorPatterns | None = Field(
         None,
         exclude_if=is_unset,
-        description="Shell patterns of the only tensors that training changes; the others get no noise and no masks",
+        description="Shell patterns of the only tensors that training changes; the others get no noise, and stay out "
+        "of secure aggregation",
     )
     converts_numbers: bool | None = Field(
         None,

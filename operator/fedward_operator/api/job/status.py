@@ -146,7 +146,9 @@ class FederatedJobStatus(Resource):
     plan_digest: Sha256 | None = Field(None, description="SHA-256 of the plan; once set, spec is immutable")
     job_uid: str | None = Field(None, max_length=64, description="Of a restored job: the uid that is in its plan")
     attempt: int = Field(0, ge=0, description="Rises each time the job resumes")
-    repeated: RepeatedRound | None = Field(None, description="Only in stored jobs: the last round that lost its masks")
+    repeated: RepeatedRound | None = Field(
+        None, description="Only in stored jobs: the last round whose secure aggregation had to be repeated"
+    )
     replacements: tuple[Timestamp, ...] | None = Field(
         None, max_length=64, description="Creation times of the aggregators that were replaced after restarts of a node"
     )

@@ -77,7 +77,7 @@ def test_the_review_of_a_masked_job_says_that_an_absent_site_holds_it_up(saved, 
     ("schedules", "spec", "cause"),
     [
         ((NIGHT, DAY), {}, "schedules never overlap"),
-        ((), {"aggregation": {"secure": False}}, "turns masking off"),
+        ((), {"aggregation": {"secure": False}}, "sets aggregation.secure: false"),
         ((), {"rounds": {"count": 1, "quorum": 2}}, "quorum is too small"),
     ],
 )
@@ -86,7 +86,7 @@ def test_plan_and_review_name_why_a_job_is_not_masked(saved, folders, schedules,
     job = load_job(saved)
 
     assert cause in plan_with_masking(job.plan(), job.why_unmasked(job.plan()))["secureAggregation"]
-    assert "not masked (no secure aggregation), because" in words_of_review(saved)
+    assert "without secure aggregation, because" in words_of_review(saved)
     assert cause in words_of_review(saved)
 
 
