@@ -80,8 +80,8 @@ def _rows_of(training: str, masked: Sequence[dict[str, Any]], plain: Sequence[di
     spread = _deviation(plain_dice)
     gains = np.subtract(masked_dice, plain_dice).tolist()
     yield Row(f"{training}: plain Dice, SD of {len(plain)} seeds", fmean(plain_dice), f"± {spread:.4f}")
-    yield Row("  masked", fmean(masked_dice), f"± {_deviation(masked_dice):.4f}")
-    yield Row("  masked minus plain", fmean(gains), f"± {_deviation(gains):.4f}", -spread, at_least=True)
+    yield Row("  secure aggregation", fmean(masked_dice), f"± {_deviation(masked_dice):.4f}")
+    yield Row("  secure minus plain", fmean(gains), f"± {_deviation(gains):.4f}", -spread, at_least=True)
     for title, results in ("plain", plain), ("masked", masked):
         errors = [error for result in results for error in result["errors"][1:]]
         yield Row(f"  {title}: median error of a later round's mean", 100 * float(np.median(errors)), "%")

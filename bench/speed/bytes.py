@@ -52,7 +52,7 @@ def masked_rows() -> Iterator[Row]:
             for is_masked in ("false", "true")
         )
         yield Row(f"{title}, {encoding}: plain upload", plain / 1e6, "MB")
-        yield Row("  masked, to plain", masked / plain, "x", target)
+        yield Row("  secure aggregation, to plain", masked / plain, "x", target)
 
 
 def second_upload(argument: str, *settings: str) -> int:

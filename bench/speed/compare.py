@@ -82,7 +82,7 @@ def _rows_over_link(size: str) -> Iterator[Row]:
 
     masked = partial(round_seconds, "fedward_masked", None)
     flare = partial(round_seconds, "flare", FRAMEWORKS["flare"][1])
-    yield from paired(f"masked int8 round, {sites} x {megabytes} MB, to NVIDIA FLARE", masked, flare, 0.4, PAIRS)
+    yield from paired(f"secure int8 round, {sites} x {megabytes} MB, to NVIDIA FLARE", masked, flare, 0.4, PAIRS)
 
 
 def _install(requirement: str | None) -> Path:

@@ -117,7 +117,7 @@ def masking(_: Path) -> Iterator[Row]:
         yield Row(f"{title}, estimated: whole job", site.seconds / _HOUR, "h")
         yield Row("  upload in a round", site.traffic.up / 1e6, "MB")
         yield Row("  share in which the GPU computes", 100 * gpu_share, "%", 85, at_least=True)
-    yield Row("masked upload, to the plain one", uploads[1] / uploads[0], "x", 2.1)
+    yield Row("upload with secure aggregation, to the plain one", uploads[1] / uploads[0], "x", 2.1)
 
 
 def slow(_: Path) -> Iterator[Row]:

@@ -36,7 +36,7 @@ def _unequal_rows() -> Iterator[Row]:
     trained = [transfer + training for transfer, training in zip(transfers, _UNEQUAL_TRAINING_S, strict=True)]
     expected = {False: max(map(sum, zip(trained, transfers, strict=True))), True: max(trained) + max(transfers)}
     seconds = {}
-    for is_masked, title in (False, "plain"), (True, "masked"):
+    for is_masked, title in (False, "plain"), (True, "secure"):
         with ExitStack() as stack:
             links = [stack.enter_context(Link("", mbps=mbps)) for mbps in _UNEQUAL_MBPS]
             seconds[is_masked] = federate(
@@ -44,4 +44,4 @@ def _unequal_rows() -> Iterator[Row]:
             ).seconds
         yield Row(f"{title} round at unequal sites", seconds[is_masked], "s")
         yield Row("  from links and trainings alone", expected[is_masked], "s")
-    yield Row("masked, to plain", seconds[True] / seconds[False], "x")
+    yield Row("secure aggregation, to plain", seconds[True] / seconds[False], "x")
