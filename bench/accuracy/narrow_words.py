@@ -82,7 +82,7 @@ def _rows_of(training: str, masked: Sequence[dict[str, Any]], plain: Sequence[di
     yield Row(f"{training}: plain Dice, SD of {len(plain)} seeds", fmean(plain_dice), f"± {spread:.4f}")
     yield Row("  secure aggregation", fmean(masked_dice), f"± {_deviation(masked_dice):.4f}")
     yield Row("  secure minus plain", fmean(gains), f"± {_deviation(gains):.4f}", -spread, at_least=True)
-    for title, results in ("plain", plain), ("masked", masked):
+    for title, results in ("plain", plain), ("secure", masked):
         errors = [error for result in results for error in result["errors"][1:]]
         yield Row(f"  {title}: median error of a later round's mean", 100 * float(np.median(errors)), "%")
     rounds = sum(len(result["errors"]) for result in masked)

@@ -171,7 +171,7 @@ def missing(names):
 def unexplained(breaks, changelog):
     """Return the names of the breaks that lack a gain, or a step in the changelog's upgrade from the last release."""
     release = RELEASED["release"].rpartition(".")[0]
-    steps = re.search(rf"(?ms)^### Upgrade from {re.escape(release)}$(.*?)(?=^##+ |\Z)", changelog)
+    steps = re.search(rf"(?ms)^### Upgrade from {re.escape(release)}$(.*?)(?=^###? |\Z)", changelog)
     return [each.name for each in breaks if not (each.gain and steps and f"`{each.name}`" in steps[1])]
 
 
@@ -221,6 +221,6 @@ def test_a_removed_name_or_a_changed_signature_is_found(kind, entry):
 
 def test_a_break_must_be_named_in_the_steps_from_the_last_release():
     release = RELEASED["release"].rpartition(".")[0]
-    changelog = f"### Upgrade from {release}\n\nReplace `--a` and `--b`.\n\n### Added\n\n`--c`"
+    changelog = f"### Upgrade from {release}\n\n#### At a hospital\n\nReplace `--a` and `--b`.\n\n### Added\n\n`--c`"
     breaks = [Break("--a", "It is safer.", ()), Break("--b", "", ()), Break("--c", "It is safer.", ())]
     assert unexplained(breaks, changelog) == ["--b", "--c"]
