@@ -13,7 +13,9 @@ from fedward_cli.cluster.kubectl import ClusterError, ForbiddenError, KindUnknow
 from fedward_cli.cluster.live_policy import ReleaseUnreadableError, compare_with_values
 from fedward_cli.cluster.pod_security import examine_pod_security
 from fedward_cli.cluster.prometheus import examine_monitoring
+from fedward_operator import conditions, reasons
 from fedward_operator.api.policy import NOISE_FOR_ALL, SitePolicySpec
+from fedward_operator.api.statuses import conditions_of
 from fedward_operator.diagnosis import (
     CHECKED,
     HUB_OPERATOR,
@@ -74,6 +76,7 @@ def examine(namespace: str | None, run: Kubectl = kubectl) -> Diagnosis:
     findings, uncompared = _examine_policies(objects, run)
     unreadable += uncompared
     findings += diagnose(objects)
+    unreadable += _first_inspections(objects)
     try:
         findings += _examine_proxies(objects, run)
     except ForbiddenError as error:
@@ -99,6 +102,14 @@ def _rules_in_force(objects: list[Manifest]) -> Iterator[str]:
             yield f"rules for {dataset.name} at {found['metadata']['name']}: {describe_rules(policy, dataset.name)}"
             if policy.for_dataset(dataset.name).privacy.patient_budget:
                 yield f"note: {dataset.name} has a patientBudget. {NOISE_FOR_ALL}"
+
+
+def _first_inspections(objects: list[Manifest]) -> Iterator[str]:
+    """Yield the datasets that have no result yet. Otherwise a new site with a wrong volume would look ready."""
+    for policy in (each for each in objects if each["kind"] == "SitePolicy"):
+        condition = conditions.find(conditions_of(policy), "DatasetsValid") or {}
+        if condition.get("reason") == reasons.INSPECTING:
+            yield f"the scans of {condition.get('message')}; the inspection has not ended, so repeat this command later"
 
 
 def _examine_policies(objects: list[Manifest], run: Kubectl) -> tuple[list[ObjectProblem], list[str]]:
