@@ -59,11 +59,13 @@ nav:
       - Improve a poor score: how-to/poor-score.md
       - Predict: how-to/predict.md
   - Administer:
-      - Join as a hospital: how-to/hospital-admin.md
+      - A hospital's first job: tutorials/hospital-first-job.md
+      - Configure a hospital's site: how-to/hospital-admin.md
       - One server without Kubernetes: how-to/one-server.md
       - GPUs, isolation and GitOps: how-to/gpus.md
       - Operate and restore a site: how-to/operate-a-site.md
-      - Install a hub: how-to/hub-admin.md
+      - A hub's first hospital: tutorials/hub-first-hospital.md
+      - Configure a hub: how-to/hub-admin.md
       - Operate and restore a hub: how-to/operate-a-hub.md
       - Monitoring: how-to/monitoring.md
       - Upgrade: how-to/upgrading.md

@@ -314,13 +314,16 @@ how-to/symptoms.md:
   the-disk-is-full-no-space-left-on-device: disk usage, storage, clean up
   read-the-logs: log file, logging, client output, verbose
 
-how-to/hospital-admin.md:
-  top: set up a client, install a node, onboarding, startup kit
-  requirements: prerequisites, system requirements
-  provide-the-scans: >-
+tutorials/hospital-first-job.md:
+  top: join as a hospital, set up a client, install a node, onboarding, startup kit, prerequisites, system requirements
+  3-give-the-cluster-the-scans: >-
     mount data, data path on the client, PVC, persistent volume, NFS, storage, how clients load their data
-  policy: restrict what may run, allowed images, resource limits, CPU and memory limits, access control
-  install-and-check: Helm install fails, verify installation
+  5-install-the-site: Helm install fails
+  6-check-the-site: verify installation
+
+how-to/hospital-admin.md:
+  add-rules-to-the-policy: >-
+    restrict what may run, allowed images, resource limits, CPU and memory limits, access control
   add-a-dataset: multiple datasets on one node, register dataset
   train-only-at-night: schedule, working hours
   firewall-which-ports-to-open: NAT, VPN, inbound, outbound, hospital network, public IP
@@ -340,9 +343,11 @@ how-to/operate-a-site.md:
   storage: preprocessed data, cache size, disk space
   use-a-model-at-the-hospital: client gets the final model, download global model on client
 
+tutorials/hub-first-hospital.md:
+  top: install a hub, set up the server, deploy the aggregator, Helm chart, cloud
+  1-build-the-images: Docker build, container registry
+
 how-to/hub-admin.md:
-  top: set up the server, deploy the aggregator, Helm chart, cloud
-  build-the-images: Docker build, container registry
   network-the-address-and-port-of-the-server: >-
     server IP, hostname, change port, domain name, expose, public address, NAT, port forwarding
   use-a-nodeport-or-an-ingress-controller: reverse proxy, nginx, Traefik

@@ -9,7 +9,7 @@ from tests.tutorials import yaml_blocks
 
 
 def documented_policy():
-    return yaml.safe_load(yaml_blocks("how-to/hospital-admin.md", "Policy")[0])["policy"]
+    return yaml.safe_load(yaml_blocks("hospital-first-job.md", "4. Write the policy")[0])["policy"]
 
 
 def documented_job():

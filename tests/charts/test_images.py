@@ -1,6 +1,8 @@
 """The charts pull the images that were pushed, and name those that the values hold back."""
 
 import json
+import os
+import re
 import shlex
 import shutil
 
@@ -64,3 +66,33 @@ def test_the_manuals_package_works_alone_and_has_the_pushed_digests(charts, tmp_
     rendered = run("template", package, "--values", VALUES / "site/defaults.yaml", "--set=imageRegistry=ours")
 
     assert f"ours/fedward-operator:{VERSION}@{PUSHED}" in rendered
+
+
+BUILDAH = """#!/bin/bash
+if [ "$1" = push ]; then tar -cf "$(cut -d: -f2 <<<"${!#}")" index.json; fi
+"""
+SKOPEO = f"""#!/bin/bash
+echo {PUSHED} >"$4"
+"""
+"""Stand-ins for the builder and the registry. `make tutorial` runs the same command with real ones."""
+
+
+def test_the_tutorials_hub_pulls_what_its_first_step_has_pushed(tmp_path):
+    page = "tutorials/hub-first-hospital.md"
+    for name in ("charts", "scripts"):
+        shutil.copytree(tutorials.ROOT / name, tmp_path / name, symlinks=True)
+    for name in ("Makefile", "pyproject.toml"):
+        shutil.copy(tutorials.ROOT / name, tmp_path)
+    (tmp_path / "index.json").write_text(PUSHED)
+    for name, text in (("buildah", BUILDAH), ("skopeo", SKOPEO)):
+        (tmp_path / name).write_text(text)
+        (tmp_path / name).chmod(0o755)
+    variables = {"PATH": f"{tmp_path}:{os.environ['PATH']}", "XDG_CACHE_HOME": str(tmp_path), "MAKEFLAGS": ""}
+
+    printed = tutorials.run(tutorials.commands(page, "1. Build the images"), tmp_path, **variables)
+
+    (values,) = tutorials.yaml_blocks(page, "2. Install the hub")
+    rendered = run("template", tmp_path / "charts/fedward-hub", "--values", "-", given=values)
+    used = set(re.findall(r"registry\.example\.org/fedward/[\w:.@-]+", rendered))
+    assert f"registry.example.org/fedward/fedward-operator:{VERSION}@{PUSHED}" in used
+    assert used <= set(printed.split())

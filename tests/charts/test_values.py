@@ -90,7 +90,7 @@ def test_without_a_cluster_a_chart_is_rendered_the_same_whatever_kinds_exist(par
 
 @pytest.mark.parametrize("left_open", [(), ("--set=networkPolicy.verify=null,aggregator.fitStorage=null",)])
 def test_the_manuals_hub_has_its_limits_although_it_is_only_rendered(left_open) -> None:
-    (values,) = tutorials.yaml_blocks("how-to/hub-admin.md", "Install the chart")
+    (values,) = tutorials.yaml_blocks("hub-first-hospital.md", "2. Install the hub")
     text = run("template", "fedward", CHARTS["hub"], "--values", "-", *left_open, given=values)
     for limit in ("--verify-isolation", "--fit-storage", "--research-namespace=research", "limit_conn "):
         assert limit in text

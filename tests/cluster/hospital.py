@@ -29,6 +29,7 @@ from fedward_operator import conditions, naming
 from fedward_protocol.datasets.cohort import KEY_FILE, Cohort, CohortRecord, Member, key_id, pseudonym
 from fedward_protocol.plan import JobIdentity
 
+FIRST_JOB = "tutorials/hospital-first-job.md"
 NAMESPACE = "fedward"
 _KUBECTL = """#!/bin/bash
 case $1 in
@@ -74,6 +75,16 @@ class Hospital:
         script = [f'fedward() {{ {forked} "$@"; }}', "exec <<<y", "set +x", *first]
         script += ["code=0", f"{{ {last}\n}} || code=$?", f"[ $code = {code} ]"]
         return tutorials.run(script, self.folder, **variables).partition("+ set +x\n")[2]
+
+    def prepare(self, invitation):
+        """Save an invitation's text, give the cluster the scans, and write the policy, as the tutorial does."""
+        (self.folder / "north.yaml").write_text(invitation)
+        tutorials.add_values(self.folder / "north.yaml", f"hub: {{address: '{self.federation.hub_address}'}}")
+        (self.folder / "scans.yaml").write_text(*tutorials.yaml_blocks(FIRST_JOB, "3. Give the cluster the scans"))
+        self.run(*tutorials.commands(FIRST_JOB, "3. Give the cluster the scans"))
+        (policy,) = tutorials.yaml_blocks(FIRST_JOB, "4. Write the policy")
+        policy = policy.replace("[research]", f"[{self.federation.namespace}]").replace("2027-", "2999-")
+        (self.folder / "data.yaml").write_text(policy)
 
     def run_with_pod(self, line, component, module, code=0):
         """Run a command that creates a pod and waits for it, and run that pod's program."""

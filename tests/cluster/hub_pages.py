@@ -6,12 +6,13 @@ from hack.federation import helm
 from hack.federation.commands import environment
 from tests import tutorials
 
-INSTALLING, OPERATING = "how-to/hub-admin.md", "how-to/operate-a-hub.md"
+FIRST_HOSPITAL = "tutorials/hub-first-hospital.md"
+CONFIGURING, OPERATING = "how-to/hub-admin.md", "how-to/operate-a-hub.md"
 
 
 def write_hub_values(folder):
     """Write the `hub.yaml` with which the manual installs a hub."""
-    (folder / "hub.yaml").write_text(*tutorials.yaml_blocks(INSTALLING, "Install the chart"))
+    (folder / "hub.yaml").write_text(*tutorials.yaml_blocks(FIRST_HOSPITAL, "2. Install the hub"))
 
 
 def type_commands(federation, page, heading, only=slice(None), names=None, *, plane=None, namespace=None, answer="y"):

@@ -9,11 +9,11 @@ from hack.federation import gateway
 from hack.federation.commands import fedward
 from hack.federation.operators import GROUP, end_pod, install_crds, jobs, make, make_volume, names, site_jobs, the_pod
 from hack.kube.waiting import wait_until
-from tests.cluster.hospital import NAMESPACE, new_hospital, write_cohort
+from tests.cluster.hospital import FIRST_JOB, NAMESPACE, new_hospital, write_cohort
 from tests.cluster.inspections import end_inspection
 from tests.cluster.invitations import Invitation
 from tests.cluster.network_policies import allow_dns, policies
-from tests.tutorials import add_values, commands, text, yaml_blocks
+from tests.tutorials import commands, text, yaml_blocks
 from tests.unit.operator.made_up_statistics import statistics
 
 from fedward_node.gateway.audit_log.audit import verify
@@ -26,7 +26,7 @@ from fedward_protocol.site_events import LOG_BEGUN
 
 pytestmark = [pytest.mark.cluster, pytest.mark.thorough]
 
-JOINING = "how-to/hospital-admin.md"
+SITE = "how-to/hospital-admin.md"
 OPERATING = "how-to/operate-a-site.md"
 PLATFORM = "how-to/gpus.md"
 
@@ -34,16 +34,7 @@ PLATFORM = "how-to/gpus.md"
 def prepare(hospital, *options):
     """Receive an invitation, provide the scans and write the policy; return the invitation."""
     invitation = Invitation(hospital.federation, "north", *options)
-    (hospital.folder / "north.yaml").write_text(invitation.done.stdout)
-    add_values(hospital.folder / "north.yaml", f"hub: {{address: '{hospital.federation.hub_address}'}}")
-    (scans,) = yaml_blocks(JOINING, "Provide the scans")
-    (hospital.folder / "scans.yaml").write_text(scans)
-    *create, show = commands(JOINING, "Provide the scans")
-    hospital.run(*create)
-    wait_until("the claim is bound", lambda: re.search(r"liver-scans +Bound", hospital.run(show)))
-    (policy,) = yaml_blocks(JOINING, "Policy")
-    policy = policy.replace("[research]", f"[{hospital.federation.namespace}]").replace("2027-", "2999-")
-    (hospital.folder / "data.yaml").write_text(policy)
+    hospital.prepare(invitation.done.stdout)
     return invitation
 
 
@@ -58,15 +49,15 @@ def north(hub_with_crds, tmp_path_factory):
     """A hospital that has joined, and whose dataset is inspected. The test of leaving ends it, and so comes last."""
     with new_hospital(hub_with_crds, tmp_path_factory.mktemp("north")) as hospital:
         site = prepare(hospital, "--approval", "manual").site
-        template, install, pods, _, doctor = commands(JOINING, "Install and check")
+        template, _ = commands(SITE, "Preview and test the chart")
+        (doctor,) = commands(FIRST_JOB, "6. Check the site")
         assert "kind: SitePolicy" in hospital.run(template)
-        hospital.run(install)
+        hospital.run(*commands(FIRST_JOB, "5. Install the site"))
         hospital.start_operator()
-        assert "fedward-site-operator" in hospital.run(pods)
 
         hospital.wait_for("Connected", reason="ApprovalPending")
         assert "ApprovalPending" in hospital.run(doctor, code=1)
-        (key,) = re.findall(r"SHA256:\w{64}\b", hospital.run(*commands(JOINING, "Confirm your key")))
+        (key,) = re.findall(r"SHA256:\w{64}\b", hospital.run(*commands(SITE, "Confirm your key")))
         assert key in fedward(hub_with_crds, "approve", "site", site, stdin="y\n").stdout
         hospital.wait_for("Connected", status="True")
         hospital.start_gateway()
@@ -107,7 +98,8 @@ def test_a_site_joins_with_its_token_in_a_secret_instead_of_the_values(hub_with_
         (tmp_path / "token").write_text(f"{invitation.token}\n")
         (replacement,) = map(yaml.safe_load, yaml_blocks(PLATFORM, "Install with Argo CD or Flux"))
         (tmp_path / "north.yaml").write_text(yaml.safe_dump(invitation.values | replacement))
-        template, install, *_ = commands(JOINING, "Install and check")
+        template, _ = commands(SITE, "Preview and test the chart")
+        (install,) = commands(FIRST_JOB, "5. Install the site")
 
         hospital.run(*commands(PLATFORM, "Install with Argo CD or Flux"), install)
 
@@ -117,7 +109,8 @@ def test_a_site_joins_with_its_token_in_a_secret_instead_of_the_values(hub_with_
 
 
 def test_both_checks_pass(north):
-    *_, test, doctor = commands(JOINING, "Install and check")
+    _, test = commands(SITE, "Preview and test the chart")
+    (doctor,) = commands(FIRST_JOB, "6. Check the site")
 
     assert "Succeeded" in north.run_with_pod(test, "check", "fedward_operator")
     printed = north.run(doctor)
@@ -139,7 +132,7 @@ def test_a_gateway_that_gets_empty_volumes_names_that_cause(north, tmp_path):
 
 
 def test_the_hospital_sees_the_statistics_that_the_hub_receives(north):
-    shared, describe = commands(JOINING, "Share statistics")
+    shared, describe = commands(SITE, "Share statistics")
     site = north.federation.site_name("north")
     lease = f"/apis/coordination.k8s.io/v1/namespaces/fedward-site-{site}/leases/fedward-site"
 
@@ -158,19 +151,19 @@ def restored_values(north):
     before = (north.folder / "data.yaml").read_text()
     yield
     (north.folder / "data.yaml").write_text(before)
-    north.run(*commands(JOINING, "Change the policy"))
+    north.run(*commands(SITE, "Change the policy"))
     assert "schedule" not in north.policy()["spec"]
 
 
 def test_every_addition_to_the_values_takes_effect(north, restored_values):
-    rows = re.findall(r"^\|.*\| `(.*)` \|$", text(JOINING, "Policy"), re.MULTILINE)
+    rows = re.findall(r"^\|.*\| `(.*)` \|$", text(SITE, "Add rules to the policy"), re.MULTILINE)
     (ending,) = map(yaml.safe_load, yaml_blocks("how-to/approving.md", "End a study (data retention)"))
     rows.append(f"retentionDays: {ending['spec']['retentionDays']}")
-    rows += yaml_blocks(JOINING, "Train only at night")
-    firewall = yaml_blocks(JOINING, "Firewall: which ports to open")
+    rows += yaml_blocks(SITE, "Train only at night")
+    firewall = yaml_blocks(SITE, "Firewall: which ports to open")
     values = north.add_values(*(f"policy: {{{row}}}" for row in rows), *firewall)
 
-    north.run(*commands(JOINING, "Change the policy"))
+    north.run(*commands(SITE, "Change the policy"))
 
     live = north.policy()["spec"]
     assert {"schedule", "bandwidth", "export", "retentionDays"} < values["policy"].keys()
@@ -188,13 +181,13 @@ def test_every_addition_to_the_values_takes_effect(north, restored_values):
 
 
 def test_a_job_is_reviewed_approved_and_declined_and_the_exported_log_shows_it(north, liver):
-    waiting, review, approve, decline = commands("how-to/approving.md", "Review, approve and decline jobs")
+    waiting, decline = commands("how-to/approving.md", "Review, approve and decline jobs")
     assert "liver" in north.run(waiting)
-    north.run(review)
+    north.run(*commands(FIRST_JOB, "7. Review the job"))
     assert "liver-ct" in (north.folder / "liver.html").read_text()
     assert not jobs(north.plane, NAMESPACE)
 
-    north.run(approve)
+    north.run(*commands(FIRST_JOB, "8. Approve the job"))
     liver.wait_for_site("liver", state="Training")
     north.run(decline)
     assert liver.wait_for_site("liver", reason="Declined")["message"].endswith(": no ethics vote yet")
@@ -300,7 +293,7 @@ def test_both_checks_of_the_gpu_name_the_same_problem_where_there_is_none(north,
 
 
 def test_nothing_is_left_after_leaving(north, liver):
-    uninstall, delete = commands(JOINING, "Leave the federation")
+    uninstall, delete = commands(SITE, "Leave the federation")
     train(liver)
 
     north.run(uninstall)

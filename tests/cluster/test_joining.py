@@ -13,7 +13,7 @@ from cryptography import x509
 from hack.federation.commands import fedward, kubectl_of
 from hack.federation.operators import FEDERATION, GROUP, names, read_secret
 from hack.kube.waiting import PATIENCE_S, wait_until
-from tests.cluster.hub_pages import OPERATING, type_commands
+from tests.cluster.hub_pages import FIRST_HOSPITAL, OPERATING, type_commands
 from tests.cluster.invitations import CSRS, Invitation
 from tests.unit.operator.site.conftest import SETTINGS
 
@@ -34,8 +34,8 @@ def inviting(federation):
 
 
 def test_a_hospital_joins_with_only_the_printed_file_and_reconnects_after_a_restart(inviting):
-    def typed(site, only=slice(0, 2)):
-        return type_commands(inviting, OPERATING, "Add a hospital", only, {"north": site})
+    def typed(site):
+        return type_commands(inviting, FIRST_HOSPITAL, "5. Invite the hospital", names={"north": site})
 
     north = Invitation(inviting, "north", typed=typed)
     assert (north.values["site"], north.values["federation"]) == (north.site, FEDERATION)
@@ -46,7 +46,7 @@ def test_a_hospital_joins_with_only_the_printed_file_and_reconnects_after_a_rest
 
     operator, token = north.start()
     inviting.wait_for_connection(north.site)
-    assert "brats" in typed(north.site, slice(2, 3))
+    assert "brats" in type_commands(inviting, FIRST_HOSPITAL, "6. See the hospital connect")
     assert set(read_secret(inviting.hospital, north.site, "fedward-hub-access")) == {"token"}
     north.wait_for_revocation()
     assert north.request_certificate() == 401

@@ -4,19 +4,18 @@ import asyncio
 import json
 import ssl
 import sys
-from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 
 import pytest
 import yaml
 from hack.federation import helm
-from hack.federation.commands import kubectl_of, run_kubectl
-from hack.federation.operators import POLICY, Federation, end_pod, jobs, make, make_volume, names, read_secret, the_pod
+from hack.federation.commands import kubectl_of
+from hack.federation.operators import POLICY, Federation, jobs, make, make_volume, names, read_secret
 from hack.kube.certificates import ClusterAuthority
 from hack.kube.waiting import wait_until
 from hack.link import Link
 from tests.cluster.conftest import control_plane
-from tests.cluster.hub_pages import INSTALLING, OPERATING, type_commands, write_hub_values
+from tests.cluster.hub_pages import CONFIGURING, FIRST_HOSPITAL, OPERATING, type_commands, write_hub_values
 from tests.tutorials import add_values, yaml_blocks
 
 pytestmark = [pytest.mark.cluster, pytest.mark.thorough, pytest.mark.skipif(helm.helm() is None, reason=helm.MISSING)]
@@ -108,15 +107,8 @@ def federation(tmp_path):
 def install(releases):
     federation = releases.federation
     write_hub_values(federation.folder)
-    with ThreadPoolExecutor() as pool:
-        typing = pool.submit(releases.at_hub, INSTALLING, "Install the chart")
-        pods = ("get", "pod", "fedward-hub-check", "-n", "fedward")
-        wait_until(
-            "the check", lambda: typing.result() if typing.done() else not run_kubectl(federation.hub, *pods).returncode
-        )
-        end_pod(federation.hub, the_pod(federation.hub, "fedward", "check"), 0)
-        typing.result()
-    releases.at_hub(INSTALLING, "Researchers")
+    releases.at_hub(FIRST_HOSPITAL, "2. Install the hub")
+    releases.at_hub(CONFIGURING, "Researchers")
     for right in (("create", "federatedjobs"), ("create", "pods"), ("list", "federatedsites")):
         kubectl_of(federation.hub)(["auth", "can-i", *right, "-n", "research", "--as=ada@example.org"])
     releases.start_hub()
@@ -124,7 +116,7 @@ def install(releases):
 
 def join(releases, address):
     federation, home = releases.federation, releases.home
-    releases.at_hub(OPERATING, "Add a hospital", slice(0, 2))
+    releases.at_hub(FIRST_HOSPITAL, "5. Invite the hospital")
     values = {"policy": POLICY | {"approval": "manual"}, "crds": {"enabled": False}}
     (federation.folder / "data.yaml").write_text(yaml.safe_dump(values))
     releases.set_in_invitation(address=address)
@@ -147,8 +139,8 @@ def reinstall_and_sync(releases):
     federation, kubectl = releases.federation, kubectl_of(releases.federation.hub)
     files = releases.gateway_files()
     releases.stop("hub")
-    releases.at_hub(INSTALLING, "Uninstall", slice(2, 3))
-    releases.at_hub(INSTALLING, "Install the chart", FIRST)
+    releases.at_hub(CONFIGURING, "Uninstall", slice(2, 3))
+    releases.at_hub(FIRST_HOSPITAL, "2. Install the hub")
     releases.start_hub()
     site = {"apiVersion": "fedward.io/v1alpha1", "kind": "FederatedSite", "metadata": {"name": "north"}, "spec": {}}
     for sync in ("apply", "replace"):
@@ -206,11 +198,11 @@ def test_a_job_outlasts_every_procedure_at_its_hub(federation):
         proxy = yaml.safe_load((folder / "hub.yaml").read_text())["ingressProxy"]
         ranges = ["192.0.2.0/24", "198.51.100.7/32"]
         assert proxy == {"host": "hub.example.net", "service": {"loadBalancerSourceRanges": ranges}}
-        releases.at_hub(INSTALLING, "Uninstall", slice(0, 3))
+        releases.at_hub(CONFIGURING, "Uninstall", slice(0, 3))
         wait_until("the trainer has stopped", lambda: not jobs(hospital, home))
         releases.stop("hub")
         releases.stop("site")
-    releases.at_hub(INSTALLING, "Uninstall", slice(3, None))
+    releases.at_hub(CONFIGURING, "Uninstall", slice(3, None))
     assert "fedward-site-north" not in names(hub, "/api/v1/namespaces")
     assert "fedward" not in kubectl_of(hub)(["get", "crd", "-o", "name"])
     assert "fedward-site-north" not in kubectl_of(hub)(["get", "clusterrole,clusterrolebinding", "-o", "name"])

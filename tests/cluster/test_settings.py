@@ -8,12 +8,13 @@ from hack.federation import helm
 from hack.federation.commands import environment, kubectl_of
 from hack.federation.operators import make
 from tests.cluster.conftest import control_plane
-from tests.cluster.hub_pages import INSTALLING, OPERATING, write_hub_values
+from tests.cluster.hospital import FIRST_JOB
+from tests.cluster.hub_pages import CONFIGURING, FIRST_HOSPITAL, OPERATING, write_hub_values
 from tests.tutorials import add_values, commands, run, yaml_blocks
 
 pytestmark = [pytest.mark.cluster, pytest.mark.thorough, pytest.mark.skipif(helm.helm() is None, reason=helm.MISSING)]
 
-JOINING, RESTORING = "how-to/hospital-admin.md", "how-to/operate-a-site.md"
+SITE, RESTORING = "how-to/hospital-admin.md", "how-to/operate-a-site.md"
 MONITORING = "how-to/monitoring.md"
 
 
@@ -39,7 +40,7 @@ def admin(tmp_path_factory):
     folder = tmp_path_factory.mktemp("settings")
     (folder / "charts").symlink_to(helm.ROOT / "charts")
     (folder / "north.yaml").write_text((helm.VALUES / "site/defaults.yaml").read_text())
-    (folder / "data.yaml").write_text(*yaml_blocks(JOINING, "Policy"))
+    (folder / "data.yaml").write_text(*yaml_blocks(FIRST_JOB, "4. Write the policy"))
     write_hub_values(folder)
     with control_plane(folder / "cluster", "settings") as plane:
         schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
@@ -50,14 +51,15 @@ def admin(tmp_path_factory):
             definition = {"metadata": {"name": f"{names['plural']}.{spec['group']}"}, "spec": spec}
             make(plane, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition)
         admin = Administrator(plane, folder)
-        admin.type(commands(INSTALLING, "Install the chart")[0], "kubectl wait --for=condition=Established crd --all")
+        admin.type(*commands(FIRST_HOSPITAL, "2. Install the hub"))
+        admin.type("kubectl wait --for=condition=Established crd --all")
         admin.edit("data.yaml", *yaml_blocks(RESTORING, "Restore"))
         admin.type(*(each for each in commands(RESTORING, "Restore") if each.startswith("helm")))
         yield admin
 
 
 def test_a_change_of_the_policy_undoes_no_earlier_procedure(admin):
-    (apply,) = commands(JOINING, "Change the policy")
+    (apply,) = commands(SITE, "Change the policy")
     effects = []
 
     def change_policy(*new_effects):
@@ -91,7 +93,7 @@ def test_a_change_of_the_policy_undoes_no_earlier_procedure(admin):
 
 
 def test_a_change_at_the_hub_keeps_the_settings_of_its_installation(admin):
-    apply, recover = commands(INSTALLING, "Change a setting")
+    apply, recover = commands(CONFIGURING, "Change a setting")
     admin.edit("hub.yaml", *yaml_blocks(MONITORING, "Turn monitoring on"))
     admin.type(commands(MONITORING, "Turn monitoring on")[1])
     admin.type("rm hub.yaml", recover)
@@ -106,7 +108,7 @@ def test_a_change_at_the_hub_keeps_the_settings_of_its_installation(admin):
 
 @pytest.mark.parametrize("volume", ["state", "audit"])
 def test_the_gateway_gets_another_volume_only_if_the_values_name_it(admin, volume):
-    (apply,) = commands(JOINING, "Change the policy")
+    (apply,) = commands(SITE, "Change the policy")
     field = f"gateway.{volume}.existingClaim"
 
     refusal = admin.type(f"! {apply} --set {field}=")

@@ -132,7 +132,8 @@ def test_an_upgrade_deploys_a_rebuilt_image_and_the_trial_spares_what_is_not_its
     hub = bare.hub
     hub.kubectl("create", "namespace", "research")
     before = inventory(hub)
-    (push,) = tutorials.commands(HUB, "Build the images")
+    (push,) = tutorials.commands("tutorials/hub-first-hospital.md", "1. Build the images")
+    push = push.replace("registry.example.org/fedward", registry)
     push_again, upgrade = tutorials.commands(HUB, "Deploy a rebuilt image")
     environment = variables(hub, REGISTRY=registry)
 

@@ -67,6 +67,6 @@ annotations:
 
 Warning: imageRegistry is empty, so nodes will ask Docker Hub for these images, which it does not have:
   {{ join ", " . }}
-Set imageRegistry to the registry that you pushed them to. See docs/how-to/hub-admin.md#build-the-images.
+Set imageRegistry to the registry that you pushed them to. See docs/tutorials/hub-first-hospital.md#1-build-the-images.
 {{- end }}
 {{- end }}

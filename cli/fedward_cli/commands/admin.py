@@ -216,7 +216,7 @@ def invite(
     notes = [
         f"{site} is invited until {invitation.expires}. Send the file over a secure channel. The hospital installs:",
         f"  helm install fedward-site charts/fedward-site -n fedward --create-namespace -f {site}.yaml -f data.yaml",
-        "The hospital writes data.yaml, with its registry and policy; see docs/how-to/hospital-admin.md.",
+        "The hospital writes data.yaml, with its registry and policy; see docs/tutorials/hospital-first-job.md.",
         *([f"Then approve it here: fedward approve site {site}"] if invitation.is_manual else []),
         *([f"warning: {invitation.warning}"] if invitation.warning else []),
     ]

@@ -182,7 +182,7 @@ def test_the_files_of_the_tour_through_one_round_exist():
 
 def test_every_policy_in_the_documentation_is_valid():
     found = list(policies())
-    assert {"hospital-admin.md", "train.md"} <= {page for page, _ in found}
+    assert {"hospital-first-job.md", "train.md"} <= {page for page, _ in found}
     for _, spec in found:
         SitePolicySpec.model_validate(spec)
 

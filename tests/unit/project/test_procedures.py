@@ -13,7 +13,7 @@ import yaml
 from tests import tutorials
 
 READERS = ("Administer", "Protect patients")
-"""The tabs in mkdocs.yml whose how-to guides are covered."""
+"""The tabs in mkdocs.yml whose tutorials and how-to guides are covered."""
 SYMPTOMS = "how-to/symptoms.md"
 """This page repeats commands of the others, so it is enough that a test takes them from there."""
 EXCEPTIONS = {
@@ -22,6 +22,7 @@ EXCEPTIONS = {
     (SYMPTOMS, "Read the logs"): "takes real pods of a hub and a site with the manual's names",
 }
 """The sections whose commands no test executes, and why."""
+_GUIDE = re.compile(r"(tutorials|how-to)/.+\.md")
 _READING = ("text", "yaml_blocks")
 _TAKES_COMMANDS = re.compile(r"commands\(|import .*commands")
 _PROGRAM = re.compile(r"(fedward|kubectl|helm|make|python3?|sudo|curl|docker|podman|skopeo|cosign|for|scripts/\S+) ")
@@ -36,7 +37,7 @@ def pages_below(entry):
 def pages():
     navigation = (tutorials.ROOT / "mkdocs.yml").read_text().partition("\nnav:")[2]
     tabs = {name: entry for each in yaml.safe_load(navigation) for name, entry in each.items()}
-    return [page for page in pages_below([tabs[name] for name in READERS]) if page.startswith("how-to/")]
+    return [page for page in pages_below([tabs[name] for name in READERS]) if _GUIDE.fullmatch(page)]
 
 
 def sections_taken_in(source):
@@ -64,7 +65,7 @@ def sections_taken_in(source):
             arguments = list(map(value_of, unpacked_arguments(call, constants)))
             for number, each in enumerate(arguments):
                 named = tuple(arguments[number : number + 2])
-                if all(isinstance(part, str) for part in named) and re.fullmatch(r"how-to/.+\.md", each):
+                if all(isinstance(part, str) for part in named) and _GUIDE.fullmatch(each):
                     for part in slices_of(next(iter(arguments[number + 2 :]), None)):
                         yield named, part
 
