@@ -9,7 +9,6 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from importlib.metadata import version
 from pathlib import Path
-from statistics import fmean
 from typing import Any, Literal
 
 from fedward_cli.folders.bundles import WEIGHTS, write_files, write_monai_bundle
@@ -18,20 +17,10 @@ from fedward_cli.folders.grid_channel import write_grid_channel
 from fedward_cli.folders.run import Attempt, Folder
 from fedward_cli.folders.stripping import strip_weights
 from fedward_cli.folders.trained_model import data_folders_of
-from fedward_cli.observation import losses, unchanged
-from fedward_cli.observation.evaluations import (
-    Evaluations,
-    departures,
-    evaluations_of,
-    gaps,
-    gaps_of_samples,
-    missing_test,
-    not_evaluated,
-    untested_sites,
-    validated_only_healthy,
-)
+from fedward_cli.observation import losses
+from fedward_cli.observation.final_scores import final_model, final_scores
 from fedward_cli.observation.observe import History
-from fedward_cli.observation.summed_test import record_of_sum
+from fedward_cli.observation.problems import missing_scores, problems_of_training
 from fedward_cli.records import (
     METRICS,
     ROUNDS,
@@ -40,43 +29,25 @@ from fedward_cli.records import (
     Network,
     Problem,
     Result,
-    Score,
     SiteResult,
 )
 from fedward_cli.records.class_orders import with_given_orders
-from fedward_cli.records.metrics import means, overall_metrics, overall_score
-from fedward_cli.records.overall_figures import has_overall_figure
-from fedward_cli.records.partial_scores import Coverage
+from fedward_cli.records.metrics import means
 from fedward_cli.records.patients import named_counts
-from fedward_cli.records.rounds import pooled_aucs
-from fedward_cli.records.scores import with_clinical_scores_last
-from fedward_cli.records.split_results import SplitResults
-from fedward_cli.records.subgroups import missing_subgroups, subgroup_scores
 from fedward_cli.tasks import commands_for, commands_of
 from fedward_protocol.classifier import has_exact_head
 from fedward_protocol.datasets.patient_counts import read_counts
-from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.files import digest_file, replacing
-from fedward_protocol.findings import Finding
 from fedward_protocol.label_check.verdicts import NOT_JUDGED, not_reported
 from fedward_protocol.model_sites import ModelSites
 from fedward_protocol.plan import Plan
-from fedward_protocol.plan.evaluation import ACCURACY, AUC
 from fedward_protocol.privacy import shared_noise
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.scores.estimates import roc
-from fedward_protocol.scores.estimates.noisy import pooled
-from fedward_protocol.scores.overall import direction_warning
-from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.tensors import Layout
 from fedward_protocol.tied_tensors import count_parameters
 from fedward_protocol.wire import federation_pb2 as pb
 
 State = Literal["Running", "Completed", "Failed", "Stopped"]
-_UNSCORED = not_evaluated(
-    "no held-out patient was scored, so the model's performance is unknown",
-    "evaluate it on the patients of another site, or train again with data.testFraction (--test-fraction)",
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,99 +65,22 @@ def result_of(
     attempt: Attempt, history: History, started_at: datetime, ending: Ending, image: str | None = None
 ) -> Result:
     """Summarise a run so far. `image` is the job's own trainer image, which its plan does not name."""
-    plan, status, network = attempt.plan, history.status, attempt.plan.model.network
-    model = status.best if status.HasField("best") else status.latest if status.HasField("latest") else None
-    model_round = model.round if model else -1
-    sites = tuple(_site(name, plan, history, model_round, ending, image) for name in plan.sites)
-    by_site = {site.name: site.metrics for site in sites}
-    pooled_auc = pooled_aucs(history.records).get(model_round)
-    if validations := history.validation_of_best().values():
-        pooled_auc = roc.pooled_auc(Summaries.read(each.summaries).histograms for each in validations)
-    noisy = pooled(each.noisy for each in history.summaries(model_round).values())
-    noisy_metrics = {name: value for name, (value, _) in noisy.scores().items()}
-    exact_score = overall_score(plan.evaluation.metric, by_site.values(), pooled_auc)
+    plan, status = attempt.plan, history.status
+    model = final_model(status)
+    sites = tuple(_site(name, plan, history, model.round if model else -1, ending, image) for name in plan.sites)
     task = plan.model.built_in_task
     record = commands_for(task).describe(plan, status.thresholds) if task else None
     task_field: dict[str, Any] = {task.name: record} if task else {}
-    regions = record.scored_regions if record else ()
-    decision_rule = record.decision_rule if record else None
-    thresholds = decision_rule.thresholds() if decision_rule else {}
-    evaluations = {}
-    if model and ending.state != "Running":
-        evaluations = evaluations_of(model, sites, history, has_samples=plan.compares_on_samples)
-    shown = _as_shown(evaluations, plan)
-    subgroups = tuple(subgroup_scores(plan, shown, thresholds))
-    has_patients = not any(Trait.PATIENTS_UNDECLARED in site.traits for site in sites)
-    scored_splits = [
-        SplitResults(split, parts, regions, decision_rule, status.thresholds, has_patients=has_patients)
-        for split, parts in shown.items()
-    ]
-    scores = tuple(score for scored in scored_splits for score in scored.scores)
-    if regions:
-        scores = with_clinical_scores_last(scores)
-    scores += tuple(score for scored in scored_splits for score in scored.of_scans)
-    tests = evaluations.get("test", {}) | evaluations.get("external", {})
-    total = history.totals.get(model.digest) if model and tests else None
-    metrics = noisy_metrics if noisy else overall_metrics(by_site, pooled_auc)
-    validated = evaluations.get("validation", {})
-    metrics = {name: value for name, value in metrics.items() if has_overall_figure(name, validated, regions)}
-    if thresholds and scores:
-        metrics = _with_final_accuracy(metrics, scores)
-    metrics = _without_partial(metrics, Coverage(validated, regions), is_pooled=pooled_auc is not None)
-    missing = tuple(
-        Problem(reason=Reason.ROUND_CLOSED, detail="the round ended without this site", site=site, round=number)
-        for number, closed in sorted(history.closed.items())
-        for site in closed.missing
-        if closed.sites  # no site has missed a void round
-    )
-    advice = commands_for(task).if_untrained(plan) if task else ""
-    advice = "; otherwise ".join(filter(None, [unchanged.likely_cause(plan), advice]))
-    unmeasured = list(departures(history))
-    is_reported = plan.evaluation.metric in status.metrics
-    is_expected = plan.evaluation.metric and plan.data.validation_fraction and not plan.only_tests
-    if ending.state == "Completed" and plan.compares_on_samples:
-        unmeasured += gaps_of_samples(plan, history)
-    elif ending.state == "Completed" and is_expected and not (is_reported or noisy):
-        detail = (
-            f"no site reported {plan.evaluation.metric} (evaluation.metric) for the final model, so validation did "
-            "not select it"
-        )
-        unmeasured.append(Problem.of(Finding(code=Reason.BAD_METRICS, message=detail)))
-    if ending.state == "Completed" and not (plan.data.validation_fraction or plan.test_sites or scores or noisy):
-        unmeasured.append(_UNSCORED)
-    if ending.state == "Completed" and evaluations:
-        unmeasured += validated_only_healthy(plan, history)
-        unfitted = status.best_sites.missing
-        unmeasured += gaps(plan, evaluations, regions, unfitted)
-        untested = [site for site in untested_sites(plan, evaluations) if site in unfitted]
-        unmeasured += [missing_test(plan, [site], site) for site in untested]
-        unmeasured += map(not_evaluated, missing_subgroups(plan, subgroups))
+    final = final_scores(plan, history, sites, record, has_ended=ending.state != "Running")
+    problems = problems_of_training(plan, history, ending.problems)
+    if ending.state == "Completed":
+        problems += missing_scores(plan, history, final, record.scored_regions if record else ())
     return Result(
         state=ending.state,
         name=plan.job.name,
         namespace=plan.job.namespace,
         federation=plan.federation,
-        network=Network(
-            name=network.name if network else "MONAI bundle" if plan.model.bundle else "",
-            local_epochs=plan.training.local_epochs,
-            modalities=plan.data.modalities if network else (),
-            aggregation=plan.aggregation.algorithm,
-            is_secure=plan.aggregation.is_secure,
-            filters=tuple(each.name for each in plan.privacy.filters),
-            patient_privacy=_patient_privacy(plan),
-            score_loss=losses.of_scores(plan),
-            runs_foreign_code=plan.model.runs_foreign_code(image),
-            quorum=plan.rounds.quorum,
-            colluding_sites=shared.colluding_sites if (shared := shared_noise.settings_of(plan)) else 0,
-            has_initial_weights=plan.model.initial is not None,
-            ancestors=plan.ancestors,
-            may_lack_channels=bool(plan.training.channel_dropout),
-            has_local_tensors=bool(plan.model.local),
-            keeps_last_model=plan.keeps_last_model,
-            masks=str(network.args.get("folder")) if network and network.is_given_masks else "",
-            is_validated_once=_is_validated_once(plan),
-            sample_fraction=plan.evaluation.sample_fraction if plan.compares_on_samples else None,
-        ),
+        network=_network(plan, image),
         **task_field,
         seed=plan.seed,
         attempt=attempt.number,
@@ -199,85 +93,69 @@ def result_of(
         ended_early=status.ended_early,
         metric=plan.evaluation.metric,
         direction=plan.evaluation.direction,
-        model=ModelRecord(
-            round=model.round,
-            digest=model.digest.hex(),
-            nbytes=model.nbytes,
-            parameters=ending.parameters,
-            sites=ModelSites.read(status.best_sites, plan) if status.HasField("best_sites") else None,
-        )
-        if model
-        else None,
-        metrics=metrics,
-        score=noisy_metrics.get(plan.evaluation.metric) if noisy else exact_score,
-        scores=scores,
-        partial_scores=tuple(score for scored in scored_splits for score in scored.partial),
-        summed_test=record_of_sum(plan, total, tests, [each for scored in scored_splits for each in scored.decisions]),
+        model=_model(model, plan, status, ending.parameters) if model else None,
+        metrics=final.metrics,
+        score=final.score,
+        scores=final.scores,
+        partial_scores=tuple(score for split in final.splits for score in split.partial),
+        summed_test=final.summed_test,
         has_derived_scores=True,
-        heterogeneity=tuple(each for scored in scored_splits for each in scored.heterogeneity()),
-        roc=tuple(curve for scored in scored_splits for curve in scored.roc()),
-        size_roc=tuple(curve for scored in scored_splits for curve in scored.size_roc()),
-        calibration=tuple(curve for scored in scored_splits for curve in scored.calibration()),
-        mistakes=tuple(cell for scored in scored_splits for cell in scored.mistakes()),
-        subgroups=subgroups,
+        heterogeneity=tuple(each for split in final.splits for each in split.heterogeneity()),
+        roc=tuple(curve for split in final.splits for curve in split.roc()),
+        size_roc=tuple(curve for split in final.splits for curve in split.size_roc()),
+        calibration=tuple(curve for split in final.splits for curve in split.calibration()),
+        mistakes=tuple(cell for split in final.splits for cell in split.mistakes()),
+        subgroups=final.subgroups,
         sites=sites,
         nbytes_up=sum(site.nbytes_up for site in sites),
         nbytes_down=sum(site.nbytes_down for site in sites),
         aggregate_seconds=sum(closed.aggregate_seconds for closed in history.closed.values()),
         failure=ending.failure,
-        problems=(
-            *_wrong_direction(plan),
-            *missing,
-            *ending.problems,
-            *_unusual_updates(status),
-            *unchanged.of_federation(history.closed),
-            *unchanged.of_delivery(status, plan.evaluation.metric, is_exact_head=has_exact_head(plan), advice=advice),
-            *unmeasured,
-        ),
+        problems=tuple(problems),
     )
 
 
-def _as_shown(evaluations: Evaluations, plan: Plan) -> Evaluations:
-    """Sort the scores of given masks, which the job has all scored as external, into the splits of the report."""
-    if not (plan.scores_masks and evaluations):
-        return evaluations
-    shown: Evaluations = {}
-    for site, evaluation in evaluations["external"].items():
-        shown.setdefault("external" if plan.is_reported_as_external(site) else "test", {})[site] = evaluation
-    return shown
+def _model(model: pb.ModelRef, plan: Plan, status: pb.JobStatus, parameters: int) -> ModelRecord:
+    return ModelRecord(
+        round=model.round,
+        digest=model.digest.hex(),
+        nbytes=model.nbytes,
+        parameters=parameters,
+        sites=ModelSites.read(status.best_sites, plan) if status.HasField("best_sites") else None,
+    )
 
 
-def _without_partial(metrics: dict[str, float], coverage: Coverage, *, is_pooled: bool) -> dict[str, float]:
-    """Remove the validation metrics that some site has withheld. With `is_pooled`, the AUC is from histograms."""
-    whole = {name: value for name, value in metrics.items() if not coverage.withholding_mean(name)}
-    if is_pooled and AUC in metrics:
-        whole.pop(AUC, None)
-        whole |= {AUC: metrics[AUC]} if coverage.has_class("") else {}
-    return whole
+def _network(plan: Plan, image: str | None) -> Network:
+    """Copy the settings that a result records from the plan."""
+    network = plan.model.network
+    return Network(
+        name=network.name if network else "MONAI bundle" if plan.model.bundle else "",
+        local_epochs=plan.training.local_epochs,
+        modalities=plan.data.modalities if network else (),
+        aggregation=plan.aggregation.algorithm,
+        is_secure=plan.aggregation.is_secure,
+        filters=tuple(each.name for each in plan.privacy.filters),
+        patient_privacy=_patient_privacy(plan),
+        score_loss=losses.of_scores(plan),
+        runs_foreign_code=plan.model.runs_foreign_code(image),
+        quorum=plan.rounds.quorum,
+        colluding_sites=shared.colluding_sites if (shared := shared_noise.settings_of(plan)) else 0,
+        has_initial_weights=plan.model.initial is not None,
+        ancestors=plan.ancestors,
+        may_lack_channels=bool(plan.training.channel_dropout),
+        has_local_tensors=bool(plan.model.local),
+        keeps_last_model=plan.keeps_last_model,
+        masks=str(network.args.get("folder")) if network and network.is_given_masks else "",
+        is_validated_once=_is_validated_once(plan),
+        sample_fraction=plan.evaluation.sample_fraction if plan.compares_on_samples else None,
+    )
 
 
-def _with_final_accuracy(metrics: dict[str, float], scores: Iterable[Score]) -> dict[str, float]:
-    """Return `metrics` with the sites' mean validation accuracy from `scores` in place of the reported accuracy.
-
-    The sites reported theirs before the final model's decision thresholds were chosen. If `scores` has no
-    validation accuracy of a site, the accuracy is removed.
-    """
-    values = [each.value for each in scores if each.site and (each.split, each.metric) == ("validation", ACCURACY)]
-    others = {name: value for name, value in metrics.items() if name != ACCURACY}
-    return others | {ACCURACY: fmean(values)} if values else others
-
-
-def _unusual_updates(status: pb.JobStatus) -> list[Problem]:
-    return [
-        Problem(reason=each.reason, detail=each.statement, remedy=each.remedy, site=site.name, count=each.rounds)
-        for site in status.sites
-        for each in site.update_verdicts
-    ]
-
-
-def _wrong_direction(plan: Plan) -> list[Problem]:
-    warning = direction_warning(plan.evaluation, plan.data.regions)
-    return [Problem.of(warning)] if warning else []
+def _is_validated_once(plan: Plan) -> bool:
+    """Return whether only one trained model is validated, so that the validation cannot have chosen it."""
+    if plan.model.initial or not plan.rounds.count:
+        return False
+    return not any(plan.validates(number) for number in range(1, plan.rounds.count))
 
 
 def _patient_privacy(plan: Plan) -> str:
@@ -450,10 +328,3 @@ def write_ended_job(
         result = with_given_orders(result)
     write_result(folder.out, result.model_copy(update={"fetched": True}))
     return write_report(folder.out)
-
-
-def _is_validated_once(plan: Plan) -> bool:
-    """Return whether only one trained model is validated, so that the validation cannot have chosen it."""
-    if plan.model.initial or not plan.rounds.count:
-        return False
-    return not any(plan.validates(number) for number in range(1, plan.rounds.count))
