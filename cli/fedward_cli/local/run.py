@@ -5,13 +5,15 @@ from __future__ import annotations
 import asyncio
 import os
 import threading
+from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
+from typing import NamedTuple
 
 from fedward_cli.data.copies import check_copies
 from fedward_cli.errors import InputError
 from fedward_cli.folders.permissions import output_folder
-from fedward_cli.folders.run import Folder, locked
+from fedward_cli.folders.run import Attempt, Folder, locked
 from fedward_cli.jobs.automatic import configure_job, has_begun
 from fedward_cli.jobs.begun import BegunRun
 from fedward_cli.jobs.duration import announce_duration
@@ -79,7 +81,19 @@ def run_local(
     Raises:
         InputError: the job cannot run, the folder is in use or contains another plan, or a setting is invalid.
     """
-    return _run(job, Folder(out), view or View(), report=report, stop=stop or threading.Event())
+    if wrong := logs.invalid_settings(os.environ) + invalid_variables():
+        raise InputError(*wrong)
+    check_trainer_installed(job.job.spec.model, job.code)
+    check_installed(job.job.spec.tracking)
+    folder = Folder(out)
+    view = view or View()
+    try:
+        if warning := gpu_warning(has_script=job.job.spec.model.script is not None):
+            view.say(f"warning: {warning}")
+        job, found = _configure(job, folder, view)
+        return _run(job, folder, found, view, report=report, stop=stop or threading.Event())
+    finally:
+        view.close()
 
 
 def run_training(job: JobFile, out: Path, view: View, stop: threading.Event | None = None) -> Result:
@@ -87,56 +101,103 @@ def run_training(job: JobFile, out: Path, view: View, stop: threading.Event | No
     return run_local(job, out, view=view, report=True, stop=stop)
 
 
-def _run(job: JobFile, folder: Folder, view: View, *, report: bool, stop: threading.Event) -> Result:
-    if wrong := logs.invalid_settings(os.environ) + invalid_variables():
-        raise InputError(*wrong)
-    check_trainer_installed(job.job.spec.model, job.code)
-    check_installed(job.job.spec.tracking)
-    try:
-        if warning := gpu_warning(has_script=job.job.spec.model.script is not None):
-            view.say(f"warning: {warning}")
-        is_new = not has_begun(folder.out)
-        job = configure_job(with_starting_terms(job, folder), view.say, folder.out)
-        job = with_forgotten_sites(job)
-        job = job.resuming(None if is_new else BegunRun.read(folder)).check_local(is_new=is_new)
-        check_copies(job.data_folders().values())
-        found = job.site_data
-        if is_new:  # a begun run continues, with a warning
-            job = with_checked_numbering(job)
-            if job.job.spec.built_in_task and job.plan().only_tests:
-                found = survey_for_evaluation(job, view.say)
-        with output_folder(folder.out), ExitStack() as after, locked(folder):
-            clear_false_start(folder, job)
-            changed = changed_sites(folder, job.data_folders())
-            continue_run(folder, job, view)
-            before = _completed_before(folder)
-            has_work = before is None or lacks_tests(before)
-            attempt = begin(folder, job, again=has_work)
-            if before is None:
-                resume_with_changed_data(folder, attempt.plan, changed, view.say)
-                after.enter_context(reading_data(folder, attempt.plan, job.data_folders()))
-            else:
-                check_up_to_date(before, folder, job.data_folders())
-            is_reviewed = not has_work and (folder.out / WARNINGS).exists()
-            cautions: list[Finding] = []
-            if attempt.plan.model.is_built_in and not is_reviewed:
-                found = found or survey_sites(job, view.say)
-                cautions = _review_data(folder, job, attempt.plan, found, view, before)
-            elif not attempt.plan.model.is_built_in:
-                _review_declarations(folder, job, view, is_complete=before is not None)
-                if found is None and has_work and attempt.plan.rounds.count:
-                    found = SiteData(near_copies=near_copies_of_program(job))
-            leave_out_seen_cases(folder, job, attempt.plan, found.near_copies if found else [], view.say_about_data)
-            _review_settings(job, attempt.plan, view)
-            announce_duration(job, attempt.plan, view.say)
-            after.enter_context(tracked(folder, job.job.spec.tracking, view.say))
-            run = LocalRun(folder, job, attempt, view, stop, cautions, found)
-            result = asyncio.run(run.supervised(before, report=report))
-            for line in job.unknown_data_note() if _has_lacked_data(result) else ():
-                view.say(line)
-            return result
-    finally:
-        view.close()
+def _configure(job: JobFile, folder: Folder, view: View) -> tuple[JobFile, SiteData | None]:
+    """Complete and check a job without changing its folder. Also return the sites' data, if they were surveyed."""
+    is_new = not has_begun(folder.out)
+    job = configure_job(with_starting_terms(job, folder), view.say, folder.out)
+    job = with_forgotten_sites(job)
+    job = job.resuming(None if is_new else BegunRun.read(folder)).check_local(is_new=is_new)
+    check_copies(job.data_folders().values())
+    found = job.site_data
+    if is_new:  # a begun run continues, with a warning
+        job = with_checked_numbering(job)
+        if job.job.spec.built_in_task and job.plan().only_tests:
+            found = survey_for_evaluation(job, view.say)
+    return job, found
+
+
+class _Start(NamedTuple):
+    """An attempt whose data have been reviewed, with the `site_data` and the `cautions` of `LocalRun`."""
+
+    attempt: Attempt
+    site_data: SiteData | None
+    cautions: list[Finding]
+
+
+def _run(
+    job: JobFile, folder: Folder, found: SiteData | None, view: View, *, report: bool, stop: threading.Event
+) -> Result:
+    """Lock the folder, decide what is left to do in it, and do that."""
+    with output_folder(folder.out), ExitStack() as after, locked(folder):
+        clear_false_start(folder, job)
+        changed = changed_sites(folder, job.data_folders())
+        continue_run(folder, job, view)
+        before = _completed_before(folder)
+        if before is None:
+            start = _start_training(folder, job, found, view, changed, after)
+        elif lacks_tests(before):
+            start = _start_missing_tests(folder, job, found, view, before)
+        else:
+            start = _start_repetition(folder, job, found, view, before)
+
+        plan = start.attempt.plan
+        near_copies = start.site_data.near_copies if start.site_data else []
+        leave_out_seen_cases(folder, job, plan, near_copies, view.say_about_data)
+        _review_settings(job, plan, view)
+        announce_duration(job, plan, view.say)
+        after.enter_context(tracked(folder, job.job.spec.tracking, view.say))
+        run = LocalRun(folder, job, start.attempt, view, stop, start.cautions, start.site_data)
+        result = asyncio.run(run.supervised(before, report=report))
+        for line in job.unknown_data_note() if _has_lacked_data(result) else ():
+            view.say(line)
+        return result
+
+
+def _start_training(
+    folder: Folder, job: JobFile, found: SiteData | None, view: View, changed: Sequence[str], after: ExitStack
+) -> _Start:
+    """Begin or resume a run that has not completed.
+
+    Args:
+        changed: the sites whose data have changed since the last attempt.
+        after: records the data that the attempt has read, once it has ended.
+    """
+    attempt = begin(folder, job)
+    resume_with_changed_data(folder, attempt.plan, changed, view.say)
+    after.enter_context(reading_data(folder, attempt.plan, job.data_folders()))
+    return _review(folder, job, attempt, found, view, before=None)
+
+
+def _start_missing_tests(folder: Folder, job: JobFile, found: SiteData | None, view: View, before: Result) -> _Start:
+    """Begin an attempt in which sites make up the tests that a completed run lacks."""
+    attempt = begin(folder, job)
+    check_up_to_date(before, folder, job.data_folders())
+    return _review(folder, job, attempt, found, view, before)
+
+
+def _start_repetition(folder: Folder, job: JobFile, found: SiteData | None, view: View, before: Result) -> _Start:
+    """Show a completed run again. That is no new attempt, and surveys the data only if their warnings are missing."""
+    attempt = begin(folder, job, again=False)
+    check_up_to_date(before, folder, job.data_folders())
+    if not attempt.plan.model.is_built_in:
+        _review_declarations(folder, job, view, is_complete=True)
+    elif not (folder.out / WARNINGS).exists():
+        return _review(folder, job, attempt, found, view, before)
+    return _Start(attempt, found, cautions=[])
+
+
+def _review(
+    folder: Folder, job: JobFile, attempt: Attempt, found: SiteData | None, view: View, before: Result | None
+) -> _Start:
+    """Review the scans of a built-in task, or what the sites have declared for a program."""
+    plan = attempt.plan
+    if plan.model.is_built_in:
+        found = found or survey_sites(job, view.say)
+        return _Start(attempt, found, _review_data(folder, job, plan, found, view, before))
+    _review_declarations(folder, job, view, is_complete=before is not None)
+    if found is None and plan.rounds.count:
+        found = SiteData(near_copies=near_copies_of_program(job))
+    return _Start(attempt, found, cautions=[])
 
 
 def _review_data(
