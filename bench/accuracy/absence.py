@@ -41,6 +41,7 @@ from fedward_imaging.classification.exact_fit import ExactFit, first_tensors, pe
 from fedward_imaging.classification.inference import FrozenFeatures
 from fedward_imaging.classification.logistic import log_losses
 from fedward_imaging.classification.pictures import pictures_of_scan
+from fedward_imaging.datasets import Selection
 from fedward_imaging.datasets.job_cases import JobCases
 from fedward_imaging.segmentation.cases import load_cases
 from fedward_imaging.survey import survey
@@ -156,7 +157,7 @@ def dealt(sites: Sites, count: int) -> Sites:
 
 @cache
 def _statistics(hospital: Path, target: str = "") -> Any:
-    return survey(hospital, targets={target: ()} if target else None, min_cases=1).statistics
+    return survey(hospital, Selection(targets={target: ()} if target else None, min_cases=1)).statistics
 
 
 def plan_of(statistics: Mapping[str, Any], settings: Mapping[str, object]) -> Plan:

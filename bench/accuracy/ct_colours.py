@@ -23,6 +23,7 @@ import torch
 from bench import Row
 from bench.accuracy.simulation import federate
 from fedward_autoconfig.spec.draft import Draft
+from fedward_imaging.datasets import Selection
 from fedward_imaging.datasets.regions import region_names
 from fedward_imaging.segmentation.cases import INSIDE, Item, load_cases, original_parts
 from fedward_imaging.segmentation.inference import segment_without_postprocessing
@@ -80,7 +81,7 @@ def _means(scores: Scores, regions: Sequence[str]) -> list[float]:
 
 
 def _plan(hospitals: Sequence[Path], rounds: int) -> Plan:
-    sites = {each.name: survey(each, min_cases=1).statistics for each in hospitals}
+    sites = {each.name: survey(each, Selection(min_cases=1)).statistics for each in hospitals}
     draft = Draft({"data": {"dataset": "data"}, "sites": {"names": list(sites)}}, "quick")
     for path, value in {**_SETTINGS, "model.auto": {"effort": "quick"}, "rounds.count": rounds}.items():
         draft.overwrite(path, value, reason="")

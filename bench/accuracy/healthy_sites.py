@@ -24,6 +24,7 @@ from PIL import Image
 from bench import Row
 from bench.accuracy import simulation
 from bench.scoring import score_case
+from fedward_imaging.datasets import Selection
 from fedward_imaging.segmentation.cases import Item, load_cases
 from fedward_imaging.survey import survey
 from fedward_imaging.training.allocation import reuse_freed_memory
@@ -94,7 +95,7 @@ def write_slices(source: Path, hospitals: Sequence[str], folder: Path, is_wanted
 
 
 def _automatic_plan(folders: Mapping[str, Path], seed: int) -> Plan:
-    statistics = {site: survey(folder, min_cases=1).statistics for site, folder in folders.items()}
+    statistics = {site: survey(folder, Selection(min_cases=1)).statistics for site, folder in folders.items()}
     data = {"dataset": "data", "validationFraction": 0.25, "testFraction": 0.1}
     spec = {"model": {"auto": {"effort": "quick"}}, "seed": seed, "data": data, "sites": {"names": list(folders)}}
     metadata = {"name": "healthy-sites", "namespace": "bench", "uid": "0123456789"}

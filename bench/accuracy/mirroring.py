@@ -26,6 +26,7 @@ from bench.accuracy.recipes import SMALL_GRIDS
 from bench.accuracy.simulation import federate
 from fedward_autoconfig.spec.draft import Draft
 from fedward_imaging.components import main_components
+from fedward_imaging.datasets import Selection
 from fedward_imaging.datasets.regions import region_names
 from fedward_imaging.segmentation.cases import INSIDE, Item, load_cases, original_parts
 from fedward_imaging.segmentation.inference import segment_without_postprocessing
@@ -125,7 +126,7 @@ def _scores(source: Path, out: Path, name: str, mirror: str, seed: int) -> dict[
 
 def plan_of(study: Study, hospitals: Sequence[Path], settings: Mapping[str, object]) -> Plan:
     """Return the automatic plan of a study, with these further settings."""
-    sites = {each.name: survey(each, min_cases=1).statistics for each in hospitals}
+    sites = {each.name: survey(each, Selection(min_cases=1)).statistics for each in hospitals}
     draft = Draft({"data": {"dataset": "data"}, "sites": {"names": list(sites)}}, study.effort)
     own = {"model.auto": {"effort": study.effort}, "rounds.count": study.rounds}
     for path, value in {**_COMMON, **own, **settings, **study.settings}.items():

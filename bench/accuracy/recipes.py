@@ -31,6 +31,7 @@ from bench.accuracy.data_sets import hospitals_in
 from bench.accuracy.simulation import federate
 from bench.scoring import score_case
 from fedward_autoconfig.spec.draft import Draft
+from fedward_imaging.datasets import Selection
 from fedward_imaging.segmentation.cases import Item, load_cases
 from fedward_imaging.segmentation.specification import has_slice_network
 from fedward_imaging.survey import survey
@@ -169,7 +170,7 @@ class Study:
     def __init__(self, folder: Path, out: Path, cache: Cache) -> None:
         self.name = folder.name
         self._hospitals = hospitals_in(folder)
-        self._statistics = survey(self._hospitals[0], min_cases=1).statistics
+        self._statistics = survey(self._hospitals[0], Selection(min_cases=1)).statistics
         self._out = out
         self._cache = cache
 

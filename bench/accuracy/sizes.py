@@ -92,7 +92,7 @@ def rows(data: str, out: str, trainings: str = _DEFAULT, seeds: str = "0") -> It
 
 
 def _plan(folder: Path, settings: Mapping[str, object]) -> Plan:
-    sites = {name: survey(folder / name, min_cases=3).statistics for name in _SITES}
+    sites = {name: survey(folder / name, Selection(min_cases=3)).statistics for name in _SITES}
     given = {"model": {"auto": {"effort": "quick"}}, "data": {"dataset": "data"}, "sites": {"names": list(sites)}}
     draft = Draft(given, "quick")
     for path, value in settings.items():

@@ -16,7 +16,7 @@ from fedward_cli.jobs.findings import by_cause, of_site
 from fedward_cli.report.class_table import class_table
 from fedward_cli.report.comparison import short_names
 from fedward_cli.report.table import Table
-from fedward_imaging.datasets import at_site, descriptions_for
+from fedward_imaging.datasets import Selection, at_site, descriptions_for
 from fedward_imaging.datasets.checking import SiteCase, notices_between_sites, pairs_of_sites
 from fedward_imaging.datasets.writing import is_named_scan, mentions_masks
 from fedward_imaging.progress import phase
@@ -96,20 +96,13 @@ def check_folders(
     """
     if missing := [folder for folder in folders if not folder.is_dir()]:
         raise InputError(*(f"{folder}: there is no such folder" for folder in missing))
+    selection = Selection.for_check(data, targets=targets)
     surveys = {}
     for folder in dict.fromkeys(folders):
         try:
             advance = partial(progress, f"reading {folder}")
             with phase(visible(f"checking {folder}")):
-                surveys[folder] = survey(
-                    folder,
-                    data,
-                    threads=threads,
-                    targets=targets,
-                    any_task=True,
-                    progress=advance,
-                    may_lack_channels=True,
-                )
+                surveys[folder] = survey(folder, selection, threads=threads, any_task=True, progress=advance)
         except RefusedError as refused:
             shown = at_site(refused)
             remedy = shown.remedy or "fix this and check again; no case can be used until then"

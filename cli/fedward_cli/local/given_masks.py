@@ -136,7 +136,7 @@ def _settings_from_data(folders: Mapping[str, Path]) -> dict[str, Any]:
     statistics = {}
     for site, folder in folders.items():
         try:
-            surveyed = survey(folder, task=task, threads=reading_threads(), min_cases=1, is_external=True)
+            surveyed = survey(folder, Selection(task=task, min_cases=1, is_external=True), threads=reading_threads())
         except RefusedError as error:
             if error.reason == Reason.DATASET_FORMAT_UNKNOWN:
                 hint = "If this is the model, or these are the masks to score, name them first."

@@ -7,8 +7,10 @@ from typing import Any
 
 from fedward_autoconfig.programs import configure_program
 from fedward_autoconfig.spec.draft import ConfigurationError, show_names
+from fedward_imaging.datasets import Selection
 from fedward_imaging.datasets.opening import has_no_labels
 from fedward_imaging.survey import survey
+from fedward_protocol.plan import Data
 from fedward_protocol.plan.data import UNLABELLED
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -22,7 +24,8 @@ def data_of_folder(root: Path) -> dict[str, Any]:
         RefusedError: the folder has no usable case, or does not show what to learn.
     """
     given: dict[str, Any] = {"format": UNLABELLED} if has_no_labels(root) else {}
-    statistics = survey(root, layout=given.get("format", "auto"), any_task=True).statistics
+    selection = Selection(Data(dataset="checked", **given))
+    statistics = survey(root, selection, any_task=True).statistics
     if statistics is None:
         raise RefusedError(Reason.TRAINING_FAILED, "no case is usable; `fedward data check` names the causes")
     if not (given or statistics.labels):

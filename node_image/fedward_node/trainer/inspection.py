@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections import Counter
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 
 from fedward_imaging.cpu import reading_threads
@@ -96,9 +97,8 @@ def _survey(data: Path, layout: str, opt_outs: OptOutCheck, *, with_statistics: 
         return Report(inspect(data, layout), opt_outs=opt_outs)
     try:
         min_cases = max(int(os.environ[MIN_CASES_VARIABLE]), 1)
-        found = survey(
-            data, layout=layout, threads=reading_threads(), min_cases=min_cases, any_task=True, may_lack_channels=True
-        )
+        selection = replace(Selection.for_check(layout=layout), min_cases=min_cases)
+        found = survey(data, selection, threads=reading_threads(), any_task=True)
     except RefusedError as refused:
         return Report(inspect(data, layout), refusal=refused.detail, opt_outs=opt_outs)  # with the obstacle
     warnings: Counter[str] = Counter()

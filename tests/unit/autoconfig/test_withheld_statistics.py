@@ -7,6 +7,7 @@ from tests.unit.imaging.survey import sites
 
 from fedward_autoconfig import configure
 from fedward_autoconfig.small_sites import SiteSize
+from fedward_imaging.datasets import Selection
 from fedward_imaging.survey import survey
 from fedward_protocol.datasets.comparison import compare_sites
 from fedward_protocol.datasets.inspection import pack_statistics, unpack_statistics
@@ -17,7 +18,8 @@ NOTHING = np.zeros((16, 16, 16), np.uint8)
 
 
 def shared(root, data=None):
-    return unpack_statistics(pack_statistics(survey(root, data, min_cases=3).statistics))
+    selection = Selection(data or Data(dataset="checked"), min_cases=3)
+    return unpack_statistics(pack_statistics(survey(root, selection).statistics))
 
 
 @pytest.fixture(scope="module")

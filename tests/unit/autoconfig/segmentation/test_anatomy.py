@@ -8,6 +8,7 @@ from tests.unit.imaging.survey import sites
 
 from fedward_autoconfig.segmentation.sides import mirrored_axes
 from fedward_autoconfig.spec.capabilities import Capabilities
+from fedward_imaging.datasets import Selection
 from fedward_imaging.survey import survey
 from fedward_operator.api.job import FederatedJob
 from fedward_operator.hub.planning import configured, resolve
@@ -31,7 +32,7 @@ def shared(root, marked, margin=0):
         Image.fromarray(image.astype(np.uint8)).save(root / f"images/P{number}.png")
         Image.fromarray(255 * organs[side]).save(root / f"masks/P{number}.png")
     sites.describe(root, oneCasePerPatient=True)
-    return unpack_statistics(pack_statistics(survey(root, min_cases=USUAL_MIN_CASES).statistics))
+    return unpack_statistics(pack_statistics(survey(root, Selection(min_cases=USUAL_MIN_CASES)).statistics))
 
 
 def resolved(statistics=SINGLE, versions=("0.14.0",), **fields):
@@ -72,7 +73,7 @@ def test_neither_the_scans_of_one_patient_nor_a_rare_label_show_a_side(tmp_path)
     with_tumour[6:10, 6:10, 6:10] = 2
     sites.site(tmp_path, "abc", left)
     sites.site(tmp_path, ["d1", "d2", "d3"], with_tumour, patientPattern="^(.)")
-    organ, tumour = survey(tmp_path, min_cases=3).statistics.labels
+    organ, tumour = survey(tmp_path, Selection(min_cases=3)).statistics.labels
     assert 0 not in organ.two_sided_axes
     assert tumour.two_sided_axes is None
 

@@ -128,7 +128,7 @@ def test_a_pool_of_test_cases_serves_only_as_an_external_site(sites, tmp_path):
     assert write_pool(pool, sites, selection_of(plan), ["test"]).keys() == tested.keys()
 
     assert cases_in(pool, plan_with(SEGMENTATION, is_external=True)) == tested
-    assert survey(pool, plan.data, may_lack_channels=True).statistics.cases == len(tested)
+    assert survey(pool, Selection(plan.data, may_lack_channels=True)).statistics.cases == len(tested)
     with pytest.raises(RefusedError, match="none left to train on"):
         cases_in(pool, plan)
 
@@ -150,7 +150,7 @@ def test_the_statistics_of_a_pool_cover_every_site(sites, tmp_path):
     members = write_pool(tmp_path / "pool", sites, selection_of(plan), USED_SPLITS).values()
     measured = [each for each in members if each.split != "test"]
 
-    found = survey(tmp_path / "pool", may_lack_channels=True)
+    found = survey(tmp_path / "pool", Selection(may_lack_channels=True))
 
     assert [channel.name for channel in found.statistics.channels] == ["ct", "pet"]
     assert found.statistics.incomplete_channels == ("pet",)
@@ -166,7 +166,7 @@ def test_a_pool_of_pictures_is_grey_and_has_one_spelling_and_the_subgroups_of_it
     plan = plan_with(CLASSIFICATION)
     write_pool(tmp_path / "pool", picture_sites, selection_of(plan), USED_SPLITS)
 
-    statistics = survey(tmp_path / "pool", targets={"label": ()}).statistics
+    statistics = survey(tmp_path / "pool", Selection(targets={"label": ()})).statistics
     groups = read_subgroups(tmp_path / "pool", plan.data, {"sex": ["F", "M"]}).of_cases
 
     assert [channel.name for channel in statistics.channels] == ["image"]

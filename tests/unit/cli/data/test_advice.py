@@ -12,6 +12,7 @@ from tests.unit.node.trainer.brats_folders import a_plan
 
 from fedward_cli.data.check import check_folders
 from fedward_cli.jobs.site_data import check_command
+from fedward_imaging.datasets import Selection
 from fedward_imaging.datasets.views import compare_with_model
 from fedward_imaging.survey import survey
 from fedward_protocol.plan import Data
@@ -77,7 +78,7 @@ def test_the_line_for_other_names_lets_a_model_score_all_cases(tmp_path, own, pl
     paste(root, refusal(root, plan), key, *choices)
 
     assert compare_with_model(root, plan) == []
-    assert len(survey(root, plan.data, targets=plan.data.wanted_classes, is_external=True).cases_used) == 6
+    assert len(survey(root, Selection(plan.data, targets=plan.data.wanted_classes, is_external=True)).cases_used) == 6
 
 
 @pytest.mark.parametrize(("declared", "stored"), [(1, 1), (1, 255), ("#ff0000", (255, 0, 0))])
@@ -92,7 +93,7 @@ def test_the_lines_for_an_undrawn_label_keep_the_drawn_one(tmp_path, declared, s
     paste(root, advice, "undrawn")
 
     assert compare_with_model(root, plan) == []
-    labels = survey(root, plan.data, is_external=True).statistics.labels
+    labels = survey(root, Selection(plan.data, is_external=True)).statistics.labels
     assert {each.name: each.cases for each in labels if each.drawn} == {"lesion": 6}
 
 

@@ -13,6 +13,7 @@ from tests.unit.imaging.survey import sites
 from fedward_cli.data.split import split_dataset
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.local.request import Request
+from fedward_imaging.datasets import Selection
 from fedward_imaging.survey import survey
 
 
@@ -122,4 +123,4 @@ def test_grey_and_colour_sites_segment_the_one_channel_that_both_declare(tmp_pat
 
     assert data.modalities == ("sonogram",)
     for name in ("grey", "colour"):
-        assert survey(tmp_path / name, data).inspection.complete == 4
+        assert survey(tmp_path / name, Selection(data)).inspection.complete == 4

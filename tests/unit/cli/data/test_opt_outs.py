@@ -17,6 +17,7 @@ from fedward_cli.jobs.loading import load_job
 from fedward_cli.jobs.site_data import opt_out_findings, survey_sites
 from fedward_cli.local.plan import caveats
 from fedward_cli.local.request import Request
+from fedward_imaging.datasets import Selection
 from fedward_imaging.datasets.views import inspect
 from fedward_imaging.survey import survey
 from fedward_node.trainer.inspection import write_report
@@ -328,7 +329,7 @@ def test_an_opt_out_holds_back_a_suspected_visit_until_the_patients_are_declared
 
 
 def test_a_jobs_pattern_does_not_release_a_suspected_visit(visits):
-    found = survey(visits, Data(dataset="data", patient_pattern="(.+)"), any_task=True)
+    found = survey(visits, Selection(Data(dataset="data", patient_pattern="(.+)")), any_task=True)
     assert found.inspection.cases == 22
 
 
@@ -442,7 +443,7 @@ def test_a_workbook_of_labels_that_denies_consent_stops_the_site(tmp_path):
         book.active.append(row)
     book.save(tmp_path / "labels.xlsx")
     with pytest.raises(RefusedError, match="column 3, and line 3"):
-        survey(tmp_path, targets={"diagnosis": ()})
+        survey(tmp_path, Selection(targets={"diagnosis": ()}))
 
 
 def write_clinical(path, answer, state="visible", age=50):

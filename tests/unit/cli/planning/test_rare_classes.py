@@ -9,6 +9,7 @@ from fedward_autoconfig.spec.draft import ConfigurationError
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.local.request import Request
+from fedward_imaging.datasets import Selection
 from fedward_imaging.survey import survey
 from fedward_operator.hub.planning import UnresolvableError
 from fedward_protocol.datasets.inspection import pack_statistics, unpack_statistics
@@ -19,7 +20,7 @@ COMMON = ["benign"] * 7 + ["malignant"] * 6
 def shared(root, *others):
     """Return the statistics that a hub receives under the default policy. A grade makes every case usable."""
     cells = [*COMMON, *others]
-    found = survey(site(root, diagnosis=cells, grade="1" * len(cells)), any_task=True, min_cases=5)
+    found = survey(site(root, diagnosis=cells, grade="1" * len(cells)), Selection(min_cases=5), any_task=True)
     return unpack_statistics(pack_statistics(found.statistics))
 
 

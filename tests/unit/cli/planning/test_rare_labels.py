@@ -6,6 +6,7 @@ from tests.unit.imaging.datasets.sites import NAMES, boxes, declare, noise, save
 
 from fedward_autoconfig.programs import configure_program
 from fedward_autoconfig.spec.draft import ConfigurationError
+from fedward_imaging.datasets import Selection
 from fedward_imaging.survey import survey
 from fedward_protocol.datasets.inspection import pack_statistics, unpack_statistics
 
@@ -18,7 +19,7 @@ def shared(root, rare="cyst", holders=(), **declared):
     for name in holders:
         save(root / name / f"masks/{rare}.nii.gz", boxes(0, 1))
     declare(root, missingMasks="empty", **declared)
-    return unpack_statistics(pack_statistics(survey(root, min_cases=5).statistics))
+    return unpack_statistics(pack_statistics(survey(root, Selection(min_cases=5)).statistics))
 
 
 @pytest.mark.parametrize("patients", [1, 4])

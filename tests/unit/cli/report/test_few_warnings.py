@@ -23,6 +23,7 @@ from fedward_cli.records import WARNINGS, Mean, Problem, Score, Warnings, read_r
 from fedward_cli.report import write_report
 from fedward_cli.report.paired.scores import PairedScores, Trained
 from fedward_cli.terminal.view import Lines, View
+from fedward_imaging.datasets import Selection
 from fedward_imaging.survey import survey
 from fedward_protocol.findings import Finding
 from fedward_protocol.plan import Data
@@ -59,7 +60,8 @@ def test_a_class_that_cannot_be_learnt_gets_a_warning(tmp_path, south, named, ex
     wanted = {"grade": named}
     grades = {"north": "ab" * 10, "south": south}
     surveys = {
-        name: survey(site(tmp_path / name, grade=own), targets=wanted, min_cases=1) for name, own in grades.items()
+        name: survey(site(tmp_path / name, grade=own), Selection(targets=wanted, min_cases=1))
+        for name, own in grades.items()
     }
     (found,) = map(with_details, across_sites([], surveys, wanted, external))
     assert found.splitlines()[0] == "ClassTiny: classes have fewer than 10 patients to learn from across all sites: c"

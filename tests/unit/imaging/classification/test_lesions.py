@@ -52,7 +52,9 @@ def test_a_case_without_a_lesion_has_no_class_but_is_counted_and_named_at_its_si
 
 
 def test_statistics_counts_and_split_do_not_show_who_has_a_lesion_or_its_size(site):
-    whole, cropped = (survey(site, data, targets=data.wanted_classes) for data in (classifier_plan().data, PLAN.data))
+    whole, cropped = (
+        survey(site, Selection(data, targets=data.wanted_classes)) for data in (classifier_plan().data, PLAN.data)
+    )
     assert whole.statistics is not None
     assert (cropped.statistics, cropped.inspection) == (whole.statistics, whole.inspection)
     assert [split for _, split in cropped.cases_used] == [split for _, split in whole.cases_used]

@@ -4,6 +4,7 @@ import pytest
 from tests.unit.imaging.datasets.classified_sites import pictures
 from tests.unit.imaging.datasets.sites import NAMES, declare, nnunet
 
+from fedward_imaging.datasets import Selection
 from fedward_imaging.survey import survey
 
 
@@ -19,7 +20,7 @@ def test_each_file_and_column_has_one_role(tmp_path):
     for name in ("img/9.webp", "README", "old.xls"):
         (tmp_path / name).touch()
 
-    account = survey(tmp_path, targets={"grade": ()}).account
+    account = survey(tmp_path, Selection(targets={"grade": ()})).account
 
     assert groups(account) == {
         ("scans", ""): 4,

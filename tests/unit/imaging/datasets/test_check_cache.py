@@ -97,7 +97,7 @@ def test_a_second_check_opens_no_picture_and_writes_nothing_into_the_data_set(ki
 def test_a_pool_uses_the_record_of_its_site_however_the_path_is_written(kind, request, tmp_path, monkeypatch):
     root = request.getfixturevalue(kind)
     monkeypatch.chdir(tmp_path)
-    check(Path(root.name), may_lack_channels=True)
+    check(Path(root.name), selection=Selection(may_lack_channels=True))
     with opened_pictures() as opened:
         write_pool(tmp_path / "pool", {"north": root}, Selection(), USED_SPLITS)
         assert survey(tmp_path / "pool", any_task=True).inspection.complete == CASES
@@ -147,7 +147,7 @@ def test_other_settings_give_the_result_of_a_first_check(masks, settings):
     describe(masks, liver=1, tumour=2)
     before, _ = check(masks)
     data = Data(dataset="d", **settings)
-    assert before != check(masks, data=data)[0] == afresh(masks, data=data)
+    assert before != check(masks, selection=Selection(data))[0] == afresh(masks, selection=Selection(data))
 
 
 def test_what_a_more_lenient_reader_has_recorded_is_not_trusted(pictures, monkeypatch):
@@ -216,7 +216,7 @@ def test_deleting_all_scans_empties_the_record_but_a_misspelt_target_does_not(ki
     root = request.getfixturevalue(kind)
     check(root)
     with pytest.raises(RefusedError):
-        check(root, targets={"misspelt": ()})
+        check(root, selection=Selection(targets={"misspelt": ()}))
     assert not check(root)[1]
     for path in list(root.rglob("c?.*")):
         path.unlink()

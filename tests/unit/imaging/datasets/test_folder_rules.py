@@ -8,7 +8,7 @@ from tests.unit.imaging.datasets.paired_files import NUMBERS, lay_out, warnings_
 from tests.unit.imaging.datasets.sites import NAMES, declare, nnunet, split_of
 
 from fedward_cli.data.split import split_dataset
-from fedward_imaging.datasets import explain
+from fedward_imaging.datasets import Selection, explain
 from fedward_imaging.survey import survey
 from fedward_protocol.reasons import RefusedError
 
@@ -81,7 +81,7 @@ def test_the_check_shows_that_a_few_numbered_folders_are_patients(tmp_path):
 
 def test_names_that_count_the_pictures_of_a_class_are_no_visits(tmp_path):
     lay_out(tmp_path, "glioma/gg ({n}).png|normal/image({n}).png", "")
-    assert warnings_of(tmp_path, targets={"kind": ()}) == {}
+    assert warnings_of(tmp_path, selection=Selection(targets={"kind": ()})) == {}
 
 
 def test_the_list_of_a_test_set_with_its_own_numbering_is_no_split(tmp_path):

@@ -10,7 +10,7 @@ from tests.unit.imaging.datasets.found import find_any, find_classified
 from tests.unit.imaging.datasets.sites import declare
 
 from fedward_cli.data.split import split_dataset
-from fedward_imaging.datasets import explain
+from fedward_imaging.datasets import Selection, explain
 from fedward_imaging.survey import survey
 from fedward_protocol.reasons import RefusedError
 
@@ -28,7 +28,11 @@ def classes(root, target="grade", wanted=()):
 
 
 def settings(root, target="grade"):
-    return {each.code: each.hint for each in survey(root, targets={target: ()}).notices if each.code != "ClassTiny"}
+    return {
+        each.code: each.hint
+        for each in survey(root, Selection(targets={target: ()})).notices
+        if each.code != "ClassTiny"
+    }
 
 
 def follow(root, line):
@@ -67,9 +71,9 @@ def test_a_faulty_table_does_not_hand_over_to_the_folders(wards):
 def test_a_table_that_repeats_the_folders_changes_nothing_but_its_patients_get_a_warning(tmp_path, names):
     pictures(tmp_path, [f"{grade}/{name}.png" for name, grade in GRADES.items()])
     write(tmp_path / "meta data.csv", "file,patient,grade", [(f"e{n:02}", n // 3, names[n % 2]) for n in range(9)])
-    assert (classes(tmp_path), survey(tmp_path, targets={"grade": ()}).patients) == (GRADES, 12)
+    assert (classes(tmp_path), survey(tmp_path, Selection(targets={"grade": ()})).patients) == (GRADES, 12)
     follow(tmp_path, settings(tmp_path)["SamePatientSuspected"])
-    assert (classes(tmp_path), survey(tmp_path, targets={"grade": ()}).patients) == (GRADES, 6)
+    assert (classes(tmp_path), survey(tmp_path, Selection(targets={"grade": ()})).patients) == (GRADES, 6)
 
 
 @pytest.mark.parametrize("folders", [("train_imgs", "test_imgs"), ("skin_images_part_1", "skin_images_part_2")])
@@ -87,7 +91,7 @@ def test_a_table_for_each_side_gives_the_split_and_a_form_for_predictions_gives_
     write(source / "hand_in.csv", "image,grade", [(f"test/{n}.png", 0) for n in range(6)])
     expected = {f"train_{n}": ("training", str(n % 2)) for n in range(6)}
     expected |= {f"valid_{n}": ("validation", str(1 - n % 2)) for n in range(6)}
-    found = survey(source, targets={"grade": ()}).cases_used
+    found = survey(source, Selection(targets={"grade": ()})).cases_used
     assert {case.name: (side, case.classes["grade"]) for case, side in found} == expected
 
 
@@ -96,7 +100,7 @@ def test_a_second_table_may_have_the_patients_and_the_split(wards):
     rows = [(f"e{n:02}", f"P{n // 2}", "val" if n < 4 else "train") for n in NUMBERS]
     write(wards / "metadata.csv", "image,patient_id,split", rows)
     follow(wards, ",".join(settings(wards).values()))
-    found = survey(wards, targets={"grade": ()})
+    found = survey(wards, Selection(targets={"grade": ()}))
     assert (found.patients, Counter(side for _, side in found.cases_used)["validation"], settings(wards)) == (6, 4, {})
     declare(wards, patientColumn="person")
     assert 'has a "patientColumn" that no table' in explanation(wards)
@@ -125,9 +129,9 @@ def test_the_classes_of_a_table_that_was_only_found_are_shared_once_it_is_declar
     (wards / "dataset.json").unlink()
     for path in wards.glob("*/*.png"):
         path.rename(wards / path.name)
-    assert survey(wards, any_task=True, min_cases=2).statistics.targets == ()
+    assert survey(wards, Selection(min_cases=2), any_task=True).statistics.targets == ()
     declare(wards, labelTable="clinic.csv")
-    assert [each.name for each in survey(wards, any_task=True, min_cases=2).statistics.targets] == ["grade"]
+    assert [each.name for each in survey(wards, Selection(min_cases=2), any_task=True).statistics.targets] == ["grade"]
 
 
 def test_a_workbook_reads_like_its_csv(tmp_path):
@@ -193,12 +197,12 @@ def test_a_column_that_groups_cases_like_patients_gets_a_warning(tmp_path, cells
     site(tmp_path, grade=["ab"[n // 2 % 2] for n in range(40)], Herd=list(map(str, cells)))
     assert settings(tmp_path) == ({"SamePatientSuspected": '"patientColumn": "Herd"'} if is_suspect else {})
     declare(tmp_path, patientColumn="Herd")
-    assert survey(tmp_path, targets={"grade": ()}).patients == len(set(cells))
+    assert survey(tmp_path, Selection(targets={"grade": ()})).patients == len(set(cells))
 
 
 def test_a_column_of_sides_is_followed_under_any_name(tmp_path):
     site(tmp_path, grade="ab" * 4, Gruppe=["Training set"] * 5 + ["validate"] * 2 + ["test"])
-    sides = Counter(side for _, side in survey(tmp_path, targets={"grade": ()}).cases_used)
+    sides = Counter(side for _, side in survey(tmp_path, Selection(targets={"grade": ()})).cases_used)
     assert sides == {"training": 5, "validation": 2}
 
 
@@ -215,7 +219,7 @@ def test_blanks_and_minus_one_get_a_hint_until_they_are_declared(tmp_path):
 @pytest.mark.parametrize("both", ["scar|Fluid", '"fluid, scar"', "\"['scar', 'fluid']\""])
 def test_a_cell_with_several_findings_gives_a_target_for_each(tmp_path, both):
     site(tmp_path, seen=["fluid", "scar", both, "clear", "fluid", ""] * 2)
-    found = survey(tmp_path, targets={"seen": ()}).statistics.targets
+    found = survey(tmp_path, Selection(targets={"seen": ()})).statistics.targets
     counts = {target.name.lower(): [each.cases for each in target.classes] for target in found}
     assert counts == {"fluid": [4, 6], "scar": [6, 4], "clear": [8, 2]}
     assert Counter(classes(tmp_path, "Scar").values()) == {"0": 6, "1": 4}
@@ -236,7 +240,7 @@ def test_a_divided_site_may_lack_a_finding_that_others_have(tmp_path):
 
 def test_the_absence_of_all_findings_is_no_target_unless_a_job_names_it(tmp_path):
     site(tmp_path, seen=["fluid", "scar|fluid", "No Finding", "scar|normal"] * 2)
-    assert {each.name for each in survey(tmp_path, targets={"seen": ()}).statistics.targets} == {
+    assert {each.name for each in survey(tmp_path, Selection(targets={"seen": ()})).statistics.targets} == {
         "fluid",
         "scar",
         "normal",
@@ -254,7 +258,7 @@ def test_unknown_findings_are_not_taken_for_blank_cells(tmp_path):
 
 def test_a_finding_of_few_patients_or_of_an_undeclared_column_is_not_named(tmp_path):
     site(tmp_path, finding=["fluid", "scar", "fluid|scar"] * 3 + ["scar|ask Mrs Meier"], grade="ab" * 5)
-    shared = survey(tmp_path, any_task=True, min_cases=2).statistics.targets
+    shared = survey(tmp_path, Selection(min_cases=2), any_task=True).statistics.targets
     assert {each.name for each in shared} == {"fluid", "scar", "grade"}
     declare(tmp_path, targets=["grade"])
     for target in ("finding", "scar", "absent"):
@@ -273,7 +277,7 @@ def test_classes_may_lie_inside_other_folders(tmp_path, outer, patients):
     count = 12 if patients == 12 else 3
     pictures(tmp_path, [f"{outer.format(n // 2 % count)}/{n % 2}/e{n:02}.png" for n in range(24)])
     assert classes(tmp_path) == {f"e{n:02}": str(n % 2) for n in range(24)}
-    assert survey(tmp_path, targets={"grade": ()}).patients == patients
+    assert survey(tmp_path, Selection(targets={"grade": ()})).patients == patients
 
 
 def test_two_levels_that_may_be_classes_compete(tmp_path):
@@ -281,14 +285,14 @@ def test_two_levels_that_may_be_classes_compete(tmp_path):
     assert '"classFolders": ["front", "side"], or "classFolders": ["a", "b"]' in explanation(tmp_path)
     assert classes(tmp_path, wanted=("a", "b")) == GRADES
     declare(tmp_path, classFolders=["front", "side"])
-    found = survey(tmp_path, targets={"grade": ()})
+    found = survey(tmp_path, Selection(targets={"grade": ()}))
     assert ([each.name for each in found.statistics.targets[0].classes], found.patients) == (["front", "side"], 12)
 
 
 def test_patients_deep_in_a_class_get_a_warning(tmp_path):
     pictures(tmp_path, [f"{'ab'[n % 2]}/all/H{n}/{zoom}/{zoom}{n}.png" for n in NUMBERS for zoom in ("near", "far")])
     follow(tmp_path, settings(tmp_path)["SamePatientSuspected"])
-    assert (survey(tmp_path, targets={"grade": ()}).patients, settings(tmp_path)) == (12, {})
+    assert (survey(tmp_path, Selection(targets={"grade": ()})).patients, settings(tmp_path)) == (12, {})
 
 
 def test_pictures_numbered_from_zero_in_each_class_are_cases(tmp_path):
@@ -300,7 +304,7 @@ def test_frames_that_become_channels_get_a_warning(tmp_path):
     pictures(tmp_path, [f"{name}/still_{n:04}.png" for name in GRADES for n in range(3)])
     write(tmp_path / "labels.csv", "patient,grade", GRADES.items())
     follow(tmp_path, settings(tmp_path)["ChannelsAssumed"])
-    found = survey(tmp_path, targets={"grade": ()})
+    found = survey(tmp_path, Selection(targets={"grade": ()}))
     assert (found.statistics.cases, found.patients, len(found.statistics.channels)) == (36, 12, 1)
 
 
@@ -327,7 +331,7 @@ def test_the_studies_of_one_patient_are_not_parted_silently(tmp_path):
     write(tmp_path / "studies.csv", "path,grade", [(study, "ab"[n % 2]) for n, study in enumerate(studies)])
     assert settings(tmp_path) == {"SamePatientSuspected": '"patientFolder": 1'}
     declare(tmp_path, patientFolder=1)
-    assert (survey(tmp_path, targets={"grade": ()}).patients, settings(tmp_path)) == (4, {})
+    assert (survey(tmp_path, Selection(targets={"grade": ()})).patients, settings(tmp_path)) == (4, {})
 
 
 def test_numbered_classes_may_hold_the_same_numbered_patients(tmp_path):

@@ -7,7 +7,7 @@ from PIL import Image
 from tests.unit.imaging.datasets.paired_files import NUMBERS, drawing, lay_out, warnings_of
 from tests.unit.imaging.datasets.sites import declare, write
 
-from fedward_imaging.datasets import explain
+from fedward_imaging.datasets import Selection, explain
 from fedward_imaging.survey import survey
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
@@ -146,4 +146,4 @@ def test_a_copy_is_found_in_any_order_of_the_channels(tmp_path):
         with Image.open(tmp_path / f"s10/{name}.png") as picture:
             picture.save(tmp_path / f"s11/{name}.png", compress_level=0)
     put(tmp_path, "opt-out.txt", "s10")
-    assert used(tmp_path, data=Data(dataset="site", modalities=["pet", "ct"])) == {"s12", "s13"}
+    assert used(tmp_path, selection=Selection(Data(dataset="site", modalities=["pet", "ct"]))) == {"s12", "s13"}

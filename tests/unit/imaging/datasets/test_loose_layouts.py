@@ -7,7 +7,7 @@ from tests.unit.imaging.datasets.found import find_any, find_cases, find_classif
 from tests.unit.imaging.datasets.paired_files import NUMBERS, lay_out, offers, pairs_of, warnings_of
 from tests.unit.imaging.datasets.sites import declare, write
 
-from fedward_imaging.datasets import UndescribedError, explain
+from fedward_imaging.datasets import Selection, UndescribedError, explain
 from fedward_imaging.survey import survey
 from fedward_protocol.reasons import RefusedError
 
@@ -111,7 +111,7 @@ def test_a_folder_of_several_subjects_is_no_patient(tmp_path, stem, has_masks):
                 lay_out(tmp_path, f"{path}_photo.png", f"{path}_mask.png", [number])
             else:
                 write(tmp_path / ("ill", "well")[number % 2] / f"{path}.png")
-    found = survey(tmp_path, targets=None if has_masks else {"class": ()})
+    found = survey(tmp_path, Selection(targets=None if has_masks else {"class": ()}))
     assert found.patients == 12
     assert not any("Patient" in each.code for each in found.notices)
 

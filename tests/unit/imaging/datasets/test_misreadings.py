@@ -141,7 +141,7 @@ def test_skipped_slices_stop_until_they_are_declared_either_way(tmp_path):
     volumes(tmp_path, [(CT, SPARSE)] * 3 + [(CT, ROD), (CT, 0 * ROD), (CT, 0 * ROD)])
 
     assert '"emptySlices": "undrawn"' in refusal(tmp_path)
-    assert "SlicesSkipped" in codes(tmp_path, has_begun=True)
+    assert "SlicesSkipped" in codes(tmp_path, selection=Selection(refuses_misreadings=False))
     assert len(read(describe(tmp_path, emptySlices="undrawn"))) == 6
     assert "SlicesSkipped" not in codes(describe(tmp_path, emptySlices="background"))
 
@@ -184,7 +184,7 @@ def test_a_ct_that_only_may_be_shifted_is_a_warning(tmp_path, scans):
 
 @pytest.mark.parametrize(("others", "min_cases", "is_ct"), [(0, 0, True), (1, 0, False), (1, 2, True), (2, 2, False)])
 def test_a_channel_without_a_name_is_a_ct_if_its_scans_have_hounsfield_units(tmp_path, others, min_cases, is_ct):
-    found = survey(volumes(tmp_path, [(CT, ROD)] * 4 + [(300 + CT // 5, ROD)] * others), min_cases=min_cases)
+    found = survey(volumes(tmp_path, [(CT, ROD)] * 4 + [(300 + CT // 5, ROD)] * others), Selection(min_cases=min_cases))
 
     assert found.statistics.channels[0].hounsfield == is_ct
     assert ("CtNotDeclared" in {each.code for each in found.notices}) != is_ct

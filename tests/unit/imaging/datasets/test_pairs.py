@@ -8,6 +8,7 @@ from tests.unit.imaging.datasets.paired_files import NAMED_PAIRS, NUMBERS, drawi
 from tests.unit.imaging.datasets.sites import declare, sizes_of, write
 
 from fedward_cli.data.split import split_dataset
+from fedward_imaging.datasets import Selection
 from fedward_imaging.datasets.inputs import find_scans
 from fedward_imaging.survey import survey
 from fedward_protocol.reasons import RefusedError
@@ -99,7 +100,9 @@ def test_several_values_become_labels_with_a_warning_and_the_background_may_be_w
     for number in NUMBERS:
         write(tmp_path / f"x/{number}.png")
         write(tmp_path / f"y/{number}.bmp", 255 - drawing(number, 127) - drawing(3, 128))
-    assert {"LabelsAssumed", "LabelCoversMost"} <= warnings_of(tmp_path, has_begun=True).keys()
+    assert {"LabelsAssumed", "LabelCoversMost"} <= warnings_of(
+        tmp_path, selection=Selection(refuses_misreadings=False)
+    ).keys()
     declare(tmp_path, labels={"background": 255, "rim": 128, "cup": 0})
     assert (sizes_of(tmp_path), warnings_of(tmp_path)) == ({"rim": 28, "cup": 12}, {})
 
@@ -125,7 +128,7 @@ def test_masks_are_no_cases_to_classify_or_predict(tmp_path, scan, mask):
 def test_masks_that_are_named_after_no_scan_get_a_warning(tmp_path):
     lay_out(tmp_path, "cyst/a{n}.png|solid/b{n}.png", "")
     write(tmp_path / "cyst/sketch.png", drawing(20))
-    assert warnings_of(tmp_path, targets={"kind": ()})["MaskSuspected"].cases == ("sketch",)
+    assert warnings_of(tmp_path, selection=Selection(targets={"kind": ()}))["MaskSuspected"].cases == ("sketch",)
 
 
 def test_a_table_with_scans_that_lack_masks_is_classified_once_its_target_is_declared(tmp_path):

@@ -10,6 +10,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.loading import load_job
 from fedward_cli.main import app
+from fedward_imaging.datasets import Selection
 from fedward_imaging.datasets.views import inspect
 from fedward_imaging.survey import survey
 from fedward_protocol.reasons import Reason, RefusedError
@@ -112,7 +113,7 @@ def test_scans_without_a_patient_are_left_out_if_the_site_holds_somebody_out(tmp
     root = partly_named(tmp_path / "site")
     (root / file).write_text(text)
     assert sorted(case.name for case in all_cases(root, test_fraction=0.2, patient_pattern=r"(scan\d+)")) == used
-    notices = survey(root, layout="unlabelled").notices
+    notices = survey(root, Selection.for_check(layout="unlabelled")).notices
     left_out = [each.cases for each in notices if each.code == "PatientUnknown" and "left out" in each.message]
     assert left_out == ([] if used == NAMES else [tuple(NAMES[4:])])
 

@@ -9,6 +9,7 @@ from tests.unit.imaging.survey.sites import NAMES, brats, ct, describe, liver, s
 from tests.unit.node.trainer.brats_folders import a_plan
 
 from fedward_cli.data.split import split_dataset
+from fedward_imaging.datasets import Selection
 from fedward_imaging.datasets.checking import read_images
 from fedward_imaging.datasets.inputs import find_scans, with_incomplete_scans
 from fedward_imaging.segmentation.ablation import with_ablations
@@ -41,7 +42,7 @@ def without_t1c(folder, names=NAMES):
     ],
 )
 def test_statistics_name_a_missing_channel_but_no_small_group(tmp_path, lacking, min_cases, measured, incomplete):
-    found = survey(without_t1c(tmp_path, NAMES[:lacking]), may_lack_channels=True, min_cases=min_cases)
+    found = survey(without_t1c(tmp_path, NAMES[:lacking]), Selection(may_lack_channels=True, min_cases=min_cases))
 
     assert not found.problems
     assert [(each.code, each.cases) for each in found.notices if "t1c" in each.message] == [
@@ -57,7 +58,9 @@ def test_a_misnamed_file_is_shown_at_the_site_and_keeps_its_case_out(tmp_path, w
     brats(tmp_path)
     (tmp_path / "case_0/case_0-t1c.nii.gz").rename(tmp_path / wrong)
 
-    (problem,) = (each for each in survey(tmp_path, may_lack_channels=True).problems if each.code == "ModalityMissing")
+    (problem,) = (
+        each for each in survey(tmp_path, Selection(may_lack_channels=True)).problems if each.code == "ModalityMissing"
+    )
 
     assert problem.cases == ("case_0",)
     assert (tmp_path / wrong).name in problem.hint
@@ -75,7 +78,7 @@ def test_a_list_of_too_few_images_does_not_show_which_is_missing(tmp_path):
     ]
     describe(tmp_path, modality=dict(enumerate(CHANNELS)), training=listed)
 
-    assert [(each.code, each.count) for each in survey(tmp_path, may_lack_channels=True).problems] == [
+    assert [(each.code, each.count) for each in survey(tmp_path, Selection(may_lack_channels=True)).problems] == [
         ("ModalityMissing", 1)
     ]
 
@@ -182,7 +185,7 @@ def test_after_a_split_each_file_is_still_the_same_channel(tmp_path, layout):
             (source / image.format(case=name, channel=CHANNELS[number], number=number)).unlink()
 
     def channels_in(folder):
-        cases = [case for case, _ in survey(folder, may_lack_channels=True).cases_used]
+        cases = [case for case, _ in survey(folder, Selection(may_lack_channels=True)).cases_used]
         return {each.path.relative_to(folder): name for case in cases for name, each in case.images.items()}
 
     split_dataset(source, tmp_path / "sites", sites=2)
@@ -199,7 +202,7 @@ def test_a_misnamed_file_keeps_only_its_own_case_out_in_any_layout(tmp_path, lay
         (tmp_path / image.format(case=name, channel="t2w", number=2)).unlink()
     save(tmp_path / image.format(case=NAMES[0], channel="tse", number=7), ct("misnamed", liver()))
 
-    problems = survey(tmp_path, may_lack_channels=True).problems
+    problems = survey(tmp_path, Selection(may_lack_channels=True)).problems
 
     assert [(each.code, each.count) for each in problems] == [("ModalityMissing", 1)]
 

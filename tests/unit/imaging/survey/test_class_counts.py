@@ -6,6 +6,7 @@ import pytest
 from tests.unit.imaging.datasets.classified_sites import pictures, site, table
 from tests.unit.imaging.survey import sites
 
+from fedward_imaging.datasets import Selection
 from fedward_imaging.survey import survey
 from fedward_node.trainer.inspection import write_report
 from fedward_protocol.datasets.comparison import compare_sites
@@ -46,7 +47,7 @@ def test_no_count_and_no_difference_from_the_total_is_a_small_group(tmp_path, in
 
 def test_warnings_do_not_reveal_a_hidden_count(tmp_path):
     root = site(tmp_path / "site", diagnosis="a" * 10 + "bbbb" + "c")
-    found = survey(root, any_task=True, min_cases=3)
+    found = survey(root, Selection(min_cases=3), any_task=True)
     assert counts(found.statistics) == {"diagnosis": {"a": 10, "b": None}}
     assert {each.code: each.count for each in found.notices} == {"ClassTiny": 1, "LabelNameWithheld": 1}
 
@@ -93,14 +94,16 @@ def test_a_folder_with_masks_keeps_its_statistics_whatever_its_table_holds(tmp_p
 )
 def test_sites_are_compared_by_their_classes(tmp_path, north, south, codes):
     folders = {"north": site(tmp_path / "north", grade=north), "south": site(tmp_path / "south", Grade=south)}
-    statistics = {name: survey(folder, targets={"grade": ()}).statistics for name, folder in folders.items()}
+    statistics = {name: survey(folder, Selection(targets={"grade": ()})).statistics for name, folder in folders.items()}
     assert [each.code for each in compare_sites(statistics)] == codes
 
 
 def test_a_site_that_withholds_all_its_classes_is_not_said_to_have_none(tmp_path):
     grades = {"north": "ab" * 10, "south": "aabb"}
     folders = {name: site(tmp_path / name, grade=grade) for name, grade in grades.items()}
-    statistics = {name: survey(each, targets={"grade": ()}, min_cases=3).statistics for name, each in folders.items()}
+    statistics = {
+        name: survey(each, Selection(targets={"grade": ()}, min_cases=3)).statistics for name, each in folders.items()
+    }
     (difference,) = compare_sites(statistics)
     assert difference.message.endswith("withheld at south")
 

@@ -8,6 +8,7 @@ from tests.unit.imaging.datasets.found import find_cases
 from tests.unit.imaging.survey import sites
 
 from fedward_autoconfig.segmentation.healthy_cohorts import lack_of_findings
+from fedward_imaging.datasets import Selection
 from fedward_imaging.survey import survey
 from fedward_protocol.datasets.comparison import compare_sites
 from fedward_protocol.plan import Data
@@ -140,7 +141,7 @@ def test_a_healthy_cohort_does_not_differ_from_the_other_sites(tmp_path):
 
 def test_a_training_needs_a_site_that_may_have_a_finding(tmp_path):
     data = Data(dataset="data")
-    few = survey(sites.site(empty_masks(tmp_path / "few"), ["ill"]), min_cases=3).statistics
+    few = survey(sites.site(empty_masks(tmp_path / "few"), ["ill"]), Selection(min_cases=3)).statistics
     statistics = {"controls": healthy(tmp_path / "controls").statistics, "few": few}
 
     assert "no case at controls has liver" in lack_of_findings(["controls"], statistics, data)

@@ -7,6 +7,7 @@ import tifffile
 from PIL import Image
 from tests.unit.imaging.datasets.sites import declare, write
 
+from fedward_imaging.datasets import Selection
 from fedward_imaging.survey import survey
 from fedward_protocol.datasets.inspection import pack_statistics, unpack_statistics
 
@@ -29,7 +30,7 @@ def dataset(root, sides, thickness):
 
 
 def sizes_of(root, min_cases):
-    return survey(root, min_cases=min_cases).statistics.image_sizes
+    return survey(root, Selection(min_cases=min_cases)).statistics.image_sizes
 
 
 @pytest.mark.parametrize(
@@ -44,7 +45,7 @@ def sizes_of(root, min_cases):
     ids=["radiographs", "tiles", "large lesions", "one size", "too few to tell"],
 )
 def test_a_site_says_what_its_larger_images_show(tmp_path, sides, thickness, expected):
-    statistics = survey(dataset(tmp_path, sides, thickness), min_cases=3).statistics
+    statistics = survey(dataset(tmp_path, sides, thickness), Selection(min_cases=3)).statistics
     assert unpack_statistics(pack_statistics(statistics)).image_sizes == expected
 
 
@@ -88,7 +89,7 @@ def test_one_image_with_a_spacing_does_not_show_in_the_answer(tmp_path):
         nibabel.save(nibabel.Nifti1Image(voxels, np.diag([0.2, 0.2, 1, 1])), picture.with_suffix(".nii"))
         picture.unlink()
     declare(tmp_path, scanPath="images/{patient}-{case}.*", maskPath="masks/{patient}-{case}.*")
-    statistics = survey(tmp_path, min_cases=3).statistics
+    statistics = survey(tmp_path, Selection(min_cases=3)).statistics
     assert (statistics.cases, statistics.is_in_pixels) == (16, True)
     assert statistics.image_sizes == "OneMagnification"
 

@@ -5,12 +5,13 @@ import pytest
 from scipy import ndimage
 from tests.unit.imaging.survey import sites
 
+from fedward_imaging.datasets import Selection
 from fedward_imaging.survey import survey
 from fedward_protocol.plan import Data
 
 
 def labels_of(root, **options):
-    return {label.name: label for label in survey(root, Data(dataset="data"), **options).statistics.labels}
+    return {label.name: label for label in survey(root, Selection(Data(dataset="data"), **options)).statistics.labels}
 
 
 @pytest.mark.parametrize(("second", "is_one_piece"), [(np.s_[15, 15, 15], True), (np.s_[14:, 10:, 10:], False)])

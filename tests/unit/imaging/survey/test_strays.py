@@ -6,6 +6,7 @@ import pytest
 from tests.unit.imaging.datasets.sites import NAMES, boxes, declare, nnunet, noise, save, warnings_of
 from tests.unit.imaging.segmentation.factories import a_plan
 
+from fedward_imaging.datasets import Selection
 from fedward_imaging.datasets.views import inspect
 from fedward_imaging.survey import survey
 from fedward_protocol.reasons import RefusedError
@@ -44,7 +45,7 @@ def test_a_name_in_the_files_of_few_patients_stays_at_the_site(organs):
     assert "meier" not in str(survey(organs).problems).lower()
     declare(organs, missingMasks="empty", patients=dict.fromkeys(NAMES[:2], "one"))
     assert labels_of(survey(organs)) == {"liver", "spleen", "Meier"}
-    assert labels_of(survey(organs, min_cases=1)) == {"liver", "spleen"}
+    assert labels_of(survey(organs, Selection(min_cases=1))) == {"liver", "spleen"}
     with pytest.raises(RefusedError, match="names 'kidney'") as refused:
         trained(organs, a_plan(["kidney"]))
     assert "Meier" not in str(refused.value)

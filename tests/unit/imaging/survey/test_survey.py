@@ -9,6 +9,7 @@ import pytest
 from tests.unit.imaging.survey.sites import NAMES, brats, liver, masks, site
 from tests.unit.memory import peak_memory
 
+from fedward_imaging.datasets import Selection
 from fedward_imaging.datasets.views import inspect
 from fedward_imaging.hounsfield import scale_of
 from fedward_imaging.survey import survey
@@ -67,8 +68,8 @@ def test_threads_copies_and_unusable_cases_do_not_change_the_statistics(tmp_path
 def test_no_value_is_taken_over_fewer_patients_than_the_minimum(tmp_path):
     site(tmp_path, ["a", "b"], 0 * liver())
     site(tmp_path, ["c1", "c2", "c3"], pair(), patientPattern="^(.)")
-    assert survey(tmp_path, min_cases=4).statistics is None
-    found = survey(tmp_path, min_cases=3).statistics
+    assert survey(tmp_path, Selection(min_cases=4)).statistics is None
+    found = survey(tmp_path, Selection(min_cases=3)).statistics
     assert [label.cases for label in found.labels] == [None, None]
     assert found.sided_axes == ()
     assert found.channels[0].lower == -1000  # of whole scans, instead of one patient's labels
@@ -81,7 +82,9 @@ def test_no_count_reveals_the_one_patient_without_a_label_or_with_two_pieces(tmp
     site(tmp_path, ["d"], healthy)
 
     def labels(min_cases):
-        return [(each.cases, each.one_piece) for each in survey(tmp_path, min_cases=min_cases).statistics.labels]
+        return [
+            (each.cases, each.one_piece) for each in survey(tmp_path, Selection(min_cases=min_cases)).statistics.labels
+        ]
 
     assert labels(1) == [(4, False), (3, True)]
     assert labels(3) == [(4, None), (None, True)]
@@ -133,7 +136,7 @@ def test_masks_that_overlap_are_painted_from_large_to_small(tmp_path, organ, ove
     ],
 )
 def test_hounsfield_units_need_both_the_name_and_the_values(tmp_path, channel, change, hounsfield, code):
-    found = survey(site(tmp_path, NAMES[:2], channel=channel, change=change), has_begun=True)
+    found = survey(site(tmp_path, NAMES[:2], channel=channel, change=change), Selection(refuses_misreadings=False))
     assert found.statistics.channels[0].hounsfield == hounsfield
     assert [notice.code for notice in found.notices] == ([code] if code else [])
 

@@ -22,7 +22,7 @@ def plan_with(seed, split_seed=None):
 def splits_by_every_way(folder, plan):
     root = nnunet(folder / plan.digest().hex(), NAMES)  # a process keeps the split that it has given a folder
     checked = open_dataset(root, Selection.for_job(plan)).check(scan_reader(["CT"], lambda _case, _scan: None))
-    surveyed = survey(root, plan.data, seed=plan.seed).cases_used
+    surveyed = survey(root, Selection(plan.data, seed=plan.seed)).cases_used
     job = Job(plan.model_dump(mode="json", by_alias=True), SITE, (root,), root)
     own = by_split(NAMES, place(NAMES, NAMES, job).splits)
     return [[each.split for each in checked.cases], [split for _, split in surveyed], (own.validation, own.test)]

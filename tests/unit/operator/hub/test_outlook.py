@@ -15,6 +15,7 @@ from fedward.job_file import Job
 from fedward.splits import place
 from fedward_autoconfig.small_sites import SiteSize
 from fedward_autoconfig.spec.earlier import EarlierModel
+from fedward_imaging.datasets import Selection
 from fedward_imaging.survey import survey
 from fedward_node.gateway.calls.relay import check_training_size
 from fedward_node.gateway.limits import egress
@@ -158,7 +159,7 @@ def test_a_classifier_holds_out_only_groups_that_are_scored_and_its_table_says_w
         diagnoses = ["malignant"] * malignant + ["benign"] * (patients - malignant)
         root = classified_sites.site(tmp_path / str(seed) / "scan", diagnosis=diagnoses)
         data = Data.model_validate(plan.data.model_dump(exclude={"modalities"}))
-        found = survey(root, data, seed=seed, min_cases=least, targets=data.wanted_classes)
+        found = survey(root, Selection(data, seed=seed, min_cases=least, targets=data.wanted_classes))
         parts = [part for _, part in found.cases_used]
         split = by_split(list(range(patients)), parts)
 
