@@ -22,7 +22,8 @@ from fedward_imaging.datasets.refusals import ExplainedError, at_site, setting
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.class_columns import OTHER_CLASS
-from fedward_imaging.datasets.tables.label_table import TABLE, folder_of_tiles, names_scans
+from fedward_imaging.datasets.tables.label_table import TABLE
+from fedward_imaging.datasets.tables.layout_search import folder_of_tiles, names_scans
 from fedward_imaging.datasets.tables.other_tables import check_patient_column, read_beside_classes
 from fedward_imaging.datasets.tables.passed_over import with_reasons
 from fedward_imaging.datasets.tables.row_index import RowIndex

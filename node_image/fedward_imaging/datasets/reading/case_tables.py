@@ -33,8 +33,8 @@ from fedward_imaging.datasets.tables.case_columns import (
     exclusion_in,
     scan_heading,
 )
-from fedward_imaging.datasets.tables.label_table import split_in
 from fedward_imaging.datasets.tables.row_index import RowIndex
+from fedward_imaging.datasets.tables.row_joining import split_in
 from fedward_imaging.datasets.tables.table_search import (
     are_splits,
     declared_tables,

@@ -11,11 +11,11 @@ The result is `rows.Rows`, from `finding.classes.find_classes` or, without class
    - any other table that names the scans and has a target's column, unless it only repeats the folders' classes;
    - the names of the folders.
 3. `table_reading` finds each target in a column of its own, in a column for each class, or within lists of findings.
-4. `label_table` finds the column that names the scans: "scanColumn" of dataset.json, else a column of files, else one
+4. `layout_search` finds the column that names the scans: "scanColumn" of dataset.json, else a column of files, else one
    that is named for cases, else one whose cells fit the scans, else the patient. `row_index` looks up its cells.
 5. `row_selection` narrows a row that names a patient or a study to the scans that it describes, for example by their
    side. A column selects if its heading says so, or "selectingColumns" in dataset.json.
-6. `label_table` gives each scan the classes, the patient and the split of its rows, and refuses rows that disagree.
+6. `row_joining` gives each scan the classes, the patient and the split of its rows, and refuses rows that disagree.
    The package `splits` ranks these patients and splits among those of other sources.
 7. `other_tables` looks for patients in the remaining tables. `passed_over` and `unused_columns` report the tables and
    the columns that are not used, although they may matter.

@@ -13,7 +13,7 @@ from fedward_imaging.datasets.parsing.table import Table, TableError, is_named_l
 from fedward_imaging.datasets.refusals import setting
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.tables import columns
-from fedward_imaging.datasets.tables.label_table import NoScanNamedError
+from fedward_imaging.datasets.tables.layout_search import NoScanNamedError
 from fedward_imaging.datasets.tables.row_index import RowIndex
 from fedward_imaging.datasets.tables.rows import Authority, Rows, TablePatients
 from fedward_imaging.datasets.tables.table_reading import Reading, read_rows

@@ -14,7 +14,8 @@ from fedward_imaging.datasets.refusals import ExplainedError, at_site, setting
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.class_columns import OTHER_CLASS
-from fedward_imaging.datasets.tables.label_table import lacks_header, names_scans
+from fedward_imaging.datasets.tables.label_table import lacks_header
+from fedward_imaging.datasets.tables.layout_search import names_scans
 from fedward_imaging.datasets.tables.other_tables import lost_patients_finding
 from fedward_imaging.datasets.tables.row_index import RowIndex
 from fedward_imaging.datasets.tables.rows import Rows

@@ -11,8 +11,9 @@ from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.parsing.table import Row, Table, TableError
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.tables import columns
-from fedward_imaging.datasets.tables.label_table import NoScanNamedError, layout_of, rows_by_scan
+from fedward_imaging.datasets.tables.layout_search import NoScanNamedError, layout_of
 from fedward_imaging.datasets.tables.row_index import RowIndex
+from fedward_imaging.datasets.tables.row_joining import rows_by_scan
 from fedward_imaging.datasets.tables.table_search import readable_tables, table_in, table_split
 from fedward_protocol.datasets.name_index import has_role
 from fedward_protocol.reasons import RefusedError

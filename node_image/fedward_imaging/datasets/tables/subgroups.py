@@ -10,8 +10,9 @@ from fedward_imaging.datasets.parsing.table import Table, TableError
 from fedward_imaging.datasets.refusals import explain
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.tables import columns
-from fedward_imaging.datasets.tables.label_table import NoScanNamedError, join_rows, layout_of
+from fedward_imaging.datasets.tables.layout_search import NoScanNamedError, layout_of
 from fedward_imaging.datasets.tables.row_index import RowIndex
+from fedward_imaging.datasets.tables.row_joining import join_rows
 from fedward_imaging.datasets.tables.table_search import readable_tables, table_in, table_split
 from fedward_imaging.datasets.tables.unused_columns import selection_notices
 from fedward_protocol.datasets.classes import class_name

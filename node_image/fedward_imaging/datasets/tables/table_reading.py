@@ -26,15 +26,11 @@ from fedward_imaging.datasets.tables.finding_lists import (
     with_finding_columns,
 )
 from fedward_imaging.datasets.tables.given import Given
-from fedward_imaging.datasets.tables.label_table import (
-    Joined,
-    Layout,
-    check_header,
-    join_rows,
-    layout_of,
-    possible_targets,
-)
+from fedward_imaging.datasets.tables.label_table import check_header, possible_targets
+from fedward_imaging.datasets.tables.layout import Layout
+from fedward_imaging.datasets.tables.layout_search import layout_of
 from fedward_imaging.datasets.tables.row_index import RowIndex
+from fedward_imaging.datasets.tables.row_joining import Joined, join_rows
 from fedward_imaging.datasets.tables.rows import Authority, Rows, TablePatients
 from fedward_imaging.datasets.tables.selected_scans import RowSelection, quoted, refuse_unshown_sides
 from fedward_imaging.datasets.tables.table_search import declared_name, table_split

@@ -32,8 +32,9 @@ from fedward_imaging.datasets.tables.columns import (
     target_column,
     why_no_classes,
 )
-from fedward_imaging.datasets.tables.label_table import TABLE, read_label_table, split_in
+from fedward_imaging.datasets.tables.label_table import TABLE, read_label_table
 from fedward_imaging.datasets.tables.row_index import RowIndex
+from fedward_imaging.datasets.tables.row_joining import split_in
 from fedward_imaging.datasets.tables.row_selection import select_scans
 from fedward_imaging.datasets.tables.scan_facts import ScanFacts
 from fedward_imaging.datasets.tables.scan_rows import ScanRows, find_scan_rows
