@@ -27,6 +27,7 @@ from fedward_operator.manifests import Manifest
 from fedward_operator.naming import KEPT_STUDY, LABEL_COMPONENT, LABEL_SIDE, RETRY, site_namespace
 from fedward_operator.site import isolation
 from fedward_operator.site.terms import Objection, risks
+from fedward_protocol.manual import manual_command
 from fedward_protocol.reasons import Reason
 
 if TYPE_CHECKING:
@@ -142,7 +143,7 @@ def _check_balancer(service: Manifest) -> Iterator[ObjectProblem]:
     metadata, spec = service["metadata"], service["spec"]
     if spec["type"] != "LoadBalancer" or (metadata.get("labels") or {}).get(LABEL_COMPONENT) != "ingress-proxy":
         return
-    subject, command = f"service {metadata['name']}", "read docs/how-to/hub-admin.md#network"
+    subject, command = f"service {metadata['name']}", manual_command("docs/how-to/hub-admin.md#network")
     if not (service.get("status", {}).get("loadBalancer", {}).get("ingress") or spec.get("externalIPs")):
         created = read_time(metadata.get("creationTimestamp"))
         is_new = created is not None and datetime.now(UTC) - created < _PROVISIONING
@@ -158,7 +159,7 @@ def _check_balancer(service: Manifest) -> Iterator[ObjectProblem]:
 def _warning_of_hub(reason: str, message: str) -> ObjectProblem:
     """Return a warning that this hub lacks a restriction which a newly installed hub has."""
     return ObjectProblem(
-        Level.WARNING, "hub", reason, message, f"read docs/reference/troubleshooting.md#{reason.lower()}"
+        Level.WARNING, "hub", reason, message, manual_command(f"docs/reference/troubleshooting.md#{reason.lower()}")
     )
 
 

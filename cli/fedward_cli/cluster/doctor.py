@@ -29,6 +29,7 @@ from fedward_operator.diagnosis import (
 from fedward_operator.manifests import Manifest
 from fedward_operator.naming import LABEL_COMPONENT, STANDBY
 from fedward_operator.site.terms import describe_rules
+from fedward_protocol.manual import manual_command
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +49,7 @@ class Diagnosis:
         lines = [*self.rules, *map(str, self.findings), *(f"not checked: {each}" for each in self.unreadable)]
         lines.append(f"{self.checked} objects checked, {len(self.findings) or 'no'} problems found")
         if self.findings:
-            lines.append("docs/reference/troubleshooting.md explains each reason.")
+            lines.append(f"`{manual_command('docs/reference/troubleshooting.md')}` explains each reason.")
         return "\n".join(lines)
 
 

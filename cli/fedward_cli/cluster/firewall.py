@@ -14,6 +14,7 @@ from fedward_operator.api.statuses import conditions_of
 from fedward_operator.conditions import holds
 from fedward_operator.diagnosis import SITE_OPERATOR, Level, ObjectProblem, deployments_named, option_of
 from fedward_operator.manifests import Manifest
+from fedward_protocol.manual import manual_command
 from fedward_protocol.pki import aggregator_name
 
 API_SERVER_NAME = "kubernetes.default.svc"
@@ -65,7 +66,7 @@ def _try_connections(operator: Manifest, run: Kubectl) -> Iterator[ObjectProblem
     verb, *arguments = python_in_gateway(namespace, *program, run=run)
     api_failure, job_failure = json.loads(run([verb, "--stdin", *arguments], authority))
 
-    subject, command = f"gateway in {namespace}", "read docs/how-to/hospital-admin.md#firewall"
+    subject, command = f"gateway in {namespace}", manual_command("docs/how-to/hospital-admin.md#firewall")
     if api_failure and job_failure:
         message = f"the operator reaches {address}, but the gateway does not, so no job can train: {job_failure}"
         yield ObjectProblem(Level.ERROR, subject, reasons.UNREACHABLE, message, command)

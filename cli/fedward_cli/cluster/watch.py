@@ -15,6 +15,7 @@ from fedward_operator.diagnosis import printable
 from fedward_operator.manifests import Manifest
 from fedward_operator.reasons import GPU_NEEDED, SETTINGS_DOUBTFUL, WARNINGS_FOUND
 from fedward_protocol.findings import SENTENCES
+from fedward_protocol.manual import manual_command
 from fedward_protocol.scores.presence import may_be_mixed
 
 POLL_S = 2.0
@@ -132,5 +133,5 @@ def hub_warnings(status: FederatedJobStatusDict) -> Iterator[tuple[str, str]]:
         elif reason == WARNINGS_FOUND:
             codes = [record["code"] for record in status.get("dataWarnings") or ()]
             meanings = [f"{code} means that {SENTENCES[code]}" for code in codes if code in SENTENCES]
-            parts = [message, *meanings, "docs/reference/troubleshooting.md says what to check"]
+            parts = [message, *meanings, f"`{manual_command('docs/reference/troubleshooting.md')}` says what to check"]
             yield reason, f"warning: the sites' data: {'; '.join(parts)}"

@@ -10,6 +10,7 @@ from typing import Annotated, Any
 import typer
 
 from fedward_cli.errors import FAILED, InputError
+from fedward_protocol.manual import manual_command
 
 # Everything else is imported where it is used, so that `fedward --help` answers at once.
 
@@ -213,10 +214,11 @@ def invite(
         return
     invitation = invite(site, namespace, expires, display_name, approval, end_membership=yes, readmit=readmit)
     print_secret(invitation.values())
+    guide = manual_command("docs/tutorials/hospital-first-job.md")
     notes = [
         f"{site} is invited until {invitation.expires}. Send the file over a secure channel. The hospital installs:",
         f"  helm install fedward-site charts/fedward-site -n fedward --create-namespace -f {site}.yaml -f data.yaml",
-        "The hospital writes data.yaml, with its registry and policy; see docs/tutorials/hospital-first-job.md.",
+        f"The hospital writes data.yaml, with its registry and policy; see `{guide}`.",
         *([f"Then approve it here: fedward approve site {site}"] if invitation.is_manual else []),
         *([f"warning: {invitation.warning}"] if invitation.warning else []),
     ]

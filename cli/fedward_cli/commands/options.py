@@ -9,6 +9,7 @@ from typing import Annotated
 import typer
 
 from fedward_cli.errors import InputError
+from fedward_protocol.manual import manual_command
 
 
 class EffortLevel(StrEnum):
@@ -70,7 +71,8 @@ Overrides = Annotated[
     typer.Option(
         "--set",
         metavar="FIELD=VALUE",
-        help="Set a job field, as in --set training.localSteps=20. See docs/reference/resources.md for all fields.",
+        help="Set a job field, as in --set training.localSteps=20. "
+        f"`{manual_command('docs/reference/resources.md')}` lists all fields.",
     ),
 ]
 Include = Annotated[

@@ -21,6 +21,7 @@ _SUMMARIES = {
         "report": "Write a job's report, or compare several jobs.",
         "track": "Log a run to MLflow.",
         "phantom": "Generate synthetic scans to try Fedward with.",
+        "examples": "Copy the examples into a folder.",
     },
     "For hospitals": {
         "review": "Show what a job would do with your data.",
@@ -36,6 +37,7 @@ _SUMMARIES = {
         "dump": "Back up the hub, including the key of its CA.",
     },
     "For hospitals and the hub": {"doctor": "Diagnose problems with an installation."},
+    "For everybody": {"manual": "Print a page of the manual."},
 }
 _SYNONYMS = {
     "run": ("train", "fit", "start", "simulate"),
@@ -45,6 +47,7 @@ _SYNONYMS = {
     "watch": ("status",),
     "report": ("describe",),
     "dump": ("backup",),
+    "manual": ("docs", "man"),
     "--install-completion": ("completion",),
     "data check": ("check",),
     "data import": ("import",),

@@ -12,6 +12,7 @@ from pathlib import Path
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.program_files import files_left_behind, syntax_nodes
 from fedward_cli.jobs.project import ENTRY, MARKERS, entry_beside
+from fedward_protocol.manual import manual_command
 from fedward_protocol.plan import Script
 
 _LOCKED_MODULES = """
@@ -28,7 +29,7 @@ TRAINER_MODULES = frozenset(
     {*_LOCKED_MODULES.split(), "fedward", "fedward_autoconfig", "fedward_imaging", "fedward_node", "fedward_protocol"}
 )
 """What the trainer image can import besides the standard library. A test compares it with the image's lock."""
-IMAGE_GUIDE = "docs/how-to/cluster-job.md#add-dependencies-with-a-custom-docker-image"
+IMAGE_GUIDE = f"`{manual_command('docs/how-to/cluster-job.md#add-dependencies-with-a-custom-docker-image')}`"
 _DOWNLOADS = re.compile(
     r"(from_pretrained|_download|_from_url|hub\.load|download_url|download_and_extract|urlretrieve)$"
 )

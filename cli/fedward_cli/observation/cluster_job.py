@@ -13,10 +13,14 @@ from fedward_operator.api.statuses import EndedJobDict
 from fedward_operator.hub import cautions
 from fedward_protocol.datasets.inspection import Problem as CaseProblem
 from fedward_protocol.findings import SENTENCES, Finding
+from fedward_protocol.manual import manual_command
 from fedward_protocol.reasons import Reason, describe
 from fedward_protocol.wire import federation_pb2 as pb
 
-_REMEDY = "Look it up in docs/reference/troubleshooting.md. At the hospital, fedward data check shows the details."
+_REMEDY = (
+    f"Look it up with `{manual_command('docs/reference/troubleshooting.md')}`. "
+    "At the hospital, fedward data check shows the details."
+)
 _SENTENCES = {
     **SENTENCES,
     **{reason.value: describe(reason) for reason in Reason},

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 _FOR_WHOLE_VOLUMES = (
     "a finding must fill much of a volume, so mark a small one with --lesion, or classify by the sizes of structures "
-    "with examples/classification/measurements.py"
+    "with examples/classification/measurements.py, which `fedward examples` writes"
 )
 
 

@@ -153,6 +153,7 @@ WITHOUT_COLUMN = {
     "They read the records of a job.": {"watch", "report", "track", "models", "audit"},
     "They decide on a job by its plan.": {"review", "approve", "decline"},
     "They administer a cluster.": {"invite", "revoke", "authority", "doctor", "dump"},
+    "They show files of the installation.": {"manual", "examples"},
 }
 
 ABSENT_HOSPITAL = {
@@ -180,6 +181,7 @@ UNAFFECTED_BY_ABSENCE = {
         *("plan", "review", "approve", "decline"),
     },
     "They describe no model.": WITHOUT_COLUMN["They administer a cluster."],
+    "They read no run.": WITHOUT_COLUMN["They show files of the installation."],
 }
 
 

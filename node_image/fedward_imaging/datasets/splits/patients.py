@@ -16,6 +16,7 @@ from fedward_imaging.datasets.parsing.patient_patterns import PatientPatternErro
 from fedward_imaging.datasets.refusals import ExplainedError, setting
 from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.findings import Code, SiteFinding, finding_about
+from fedward_protocol.manual import manual_command
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.text import listed
@@ -148,7 +149,8 @@ def patient_notices(table: CaseTable, cases: Sequence[Case], data: Data) -> tupl
         [case.name for case in cases if not has_declared_patient(case, table, data)],
         Code.PATIENT_UNKNOWN,
         "some cases have no declared patient, so each counts as a separate one",
-        'Declare their patients, or set "oneCasePerPatient" in dataset.json. See docs/how-to/data.md#patients.',
+        'Declare their patients, or set "oneCasePerPatient" in dataset.json. '
+        f"See `{manual_command('docs/how-to/data.md#patients')}`.",
     )
 
 
