@@ -41,10 +41,14 @@ nav:
       - Home: README.md
       - Install: how-to/installation.md
       - Your first model: tutorials/first-model.md
+      - Train on your own scans: tutorials/own-scans.md
+      - Convert your own script: tutorials/own-script.md
+      - Submit a job: tutorials/submit-a-job.md
       - Your first cluster: tutorials/tutorial-cluster.md
       - How federated training works: explanation/architecture.md
       - What Fedward cannot do: explanation/limits.md
   - Research:
+      - Try real MRI scans: tutorials/real-mri.md
       - Prepare and check a dataset: how-to/data.md
       - Labels and incomplete data: how-to/labels.md
       - Import DICOM: how-to/dicom.md

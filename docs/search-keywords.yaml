@@ -12,6 +12,17 @@ tutorials/first-model.md:
   create-example-data: sample dataset, toy data, synthetic data
   read-the-report: interpret results, understand output
 
+tutorials/own-scans.md:
+  top: start training, run locally, single machine, command, my own data
+
+tutorials/own-script.md:
+  top: centralized to federated, adapt existing code, port, existing PyTorch script
+
+tutorials/submit-a-job.md:
+  top: launch
+  5-follow-the-training: job status, progress
+  6-download-the-model: retrieve results, get the model from the server
+
 tutorials/tutorial-cluster.md:
   top: Kubernetes quickstart, minikube, proof of concept, POC, local cluster
 
@@ -127,7 +138,6 @@ how-to/dicom.md:
   download-from-a-pacs-dicomweb: connect Orthanc, XNAT, dcm4chee, WADO
 
 how-to/train.md:
-  top: start training, run locally, single machine, command
   estimate-and-shorten-the-training-time: >-
     duration, epoch time, estimated time, ETA, faster training, accelerate, reduce training time, number of workers,
     threads, CPU cores, shared memory, shm, bus error, data loading, cache, slow epochs, takes too long, training
@@ -190,7 +200,6 @@ how-to/training-programs.md:
     CIFAR, MNIST
   read-the-hospitals-cases: custom data loader, dataset class, load local data on client, custom preprocessing
   use-scans-without-labels: unlabeled data, self-supervised, unsupervised, semi-supervised, autoencoder
-  convert-an-existing-pytorch-script: centralized to federated, adapt existing code, port
   a-task-is-one-round: current round number, keep client state between rounds, stateful client, config to clients
   what-is-exchanged: state dict, buffers, running statistics, send extra data, dtype, gradients
   load-the-final-model: >-
@@ -212,8 +221,6 @@ how-to/cluster-job.md:
   select-the-sites: >-
     choose specific clients, list connected clients, client status, maximum number of clients, scalability, scale,
     client selection, client sampling, fraction, subset of clients, random, drop or exclude clients
-  submit-a-job: job status, progress, launch
-  download-the-model-and-the-report: retrieve results, get the model from the server
   pause-stop-or-cancel-a-running-job: abort, kill, terminate, delete job, delete task, shut down, suspend, delete model
   add-dependencies-with-a-custom-docker-image: >-
     install extra packages, requirements.txt, third-party library, Dockerfile, container, weights in the image

@@ -1,11 +1,9 @@
-"""The README's job with its commands, and the manual's policy, read from those pages."""
+"""The manual's automatic job with its commands, and its policy, read from those pages."""
 
-import re
 import shlex
 
 import yaml
-from hack.releases import ROOT
-from tests.tutorials import yaml_blocks
+from tests.tutorials import commands, yaml_blocks
 
 
 def documented_policy():
@@ -13,11 +11,12 @@ def documented_policy():
 
 
 def documented_job():
-    return next(yaml.safe_load(block) for block in yaml_blocks("../README.md") if "kind: FederatedJob" in block)
+    return yaml.safe_load(yaml_blocks("how-to/cluster-job.md", "Let the hub choose the settings")[0])
 
 
 def documented_command(name):
-    """Return the arguments of the README's `fedward NAME` for its job on a cluster."""
-    readme = (ROOT / "README.md").read_text(encoding="utf-8")
-    (line,) = re.findall(rf"^fedward ({name} .*)", readme, re.MULTILINE)
-    return shlex.split(line, comments=True)
+    """Return the arguments of the manual's `fedward NAME`, for the documented job."""
+    lines = [*commands("submit-a-job.md"), *commands("how-to/approving.md", "Approve a study once")]
+    (line,) = [each for each in lines if each.startswith(f"fedward {name} ")]
+    _, _, _, *options = shlex.split(line, comments=True)
+    return [name, documented_job()["metadata"]["name"], *options]

@@ -1,4 +1,4 @@
-"""Estimate the hours of the README's job at real size, and compare a small job's prediction with its real duration.
+"""Estimate the hours of the manual's job at real size, and compare a small job's prediction with its real duration.
 
 `python -m bench duration hours` counts the passes and bytes of four federations, and measures the preprocessing of
 one made-up CT. `python -m bench duration measured` runs a job of a few minutes, and needs an otherwise idle machine.

@@ -1,6 +1,5 @@
-"""The README's commands succeed at the first attempt in a cluster that delays new kinds, with Helm 3 and Helm 4."""
+"""The tutorials' commands succeed at the first attempt in a cluster that delays new kinds, with Helm 3 and 4."""
 
-import re
 import shlex
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
@@ -13,6 +12,7 @@ from hack.kube.build import MISSING, binaries
 from hack.kube.control_plane import ControlPlane
 from hack.kube.waiting import PATIENCE_S, wait_until
 from tests.cluster.hub_pages import write_hub_values
+from tests.tutorials import commands
 
 from fedward_cli.cluster.kubectl import kubectl
 from fedward_cli.cluster.sites import invite
@@ -23,14 +23,15 @@ PODS = "/api/v1/namespaces/fedward/pods"
 
 
 def installation_of(chart):
-    """Return helm's arguments in the README's first command that installs a chart."""
-    readme = (helm.ROOT / "README.md").read_text(encoding="utf-8").replace("\\\n", "")
-    return shlex.split(re.findall(rf"^helm (install \S+ charts/fedward-{chart} .*)", readme, re.MULTILINE)[0])
+    """Return helm's arguments in the tutorial's command that installs a chart."""
+    page = {"hub": "hub-first-hospital.md", "site": "hospital-first-job.md"}[chart]
+    (line,) = [each for each in commands(page) if each.startswith("helm install ")]
+    return shlex.split(line)[1:]
 
 
 @pytest.fixture
 def plane(tmp_path, monkeypatch):
-    """An empty cluster whose API server acts as one of three. The working folder has the README's files."""
+    """An empty cluster whose API server acts as one of three. The working folder has the tutorials' files."""
     if binaries() is None or helm.tool("helm3") is None:
         pytest.skip(MISSING)
     (tmp_path / "charts").symlink_to(helm.ROOT / "charts")

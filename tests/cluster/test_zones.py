@@ -1,4 +1,4 @@
-"""The manual's policy and the README's job on several nodes, with zones, taints and ReadWriteOnce disks."""
+"""The manual's policy and automatic job on several nodes, with zones, taints and ReadWriteOnce disks."""
 
 from __future__ import annotations
 
@@ -165,7 +165,7 @@ def test_a_pool_at_zero_does_not_make_a_data_set_invalid(installed):
     assert (installed.while_cold["status"], installed.while_cold["reason"]) == ("Unknown", "Waiting")
 
 
-def test_the_readmes_job_names_each_obstacle_until_a_usual_gpu_machine_runs_it(cluster):
+def test_the_manuals_job_names_each_obstacle_until_a_usual_gpu_machine_runs_it(cluster):
     reserved = cluster.add_worker(taints=[GPU, "radiology"])
     cluster.start("liver")
     cluster.wait_for_cause("liver", Cause.GPU_OR_TAINT)

@@ -1,4 +1,4 @@
-"""The README's job under the default policy, from `helm install` to the report, on two clusters of containers."""
+"""The manual's job under the default policy, from `helm install` to the report, on two clusters of containers."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ def new_volume(site, name):
 
 
 def shortened_job(**more):
-    """Return the README's job for this federation's hospitals, with a short training on CPUs."""
+    """Return the manual's job for this federation's hospitals, with a short training on CPUs."""
     job = documented_job()
     spec = job["spec"]
     del spec["resources"]["gpu"]

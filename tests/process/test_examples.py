@@ -17,6 +17,7 @@ import pytest
 from dp_accounting import GaussianDpEvent, PoissonSampledDpEvent, SelfComposedDpEvent
 from dp_accounting.rdp import RdpAccountant
 from PIL import Image
+from tests import tutorials
 from tests.process.in_process import fedward
 
 from fedward import Task
@@ -62,7 +63,6 @@ def header_commands(example: str) -> list[str]:
 @pytest.mark.parametrize(
     ("example", "metric"),
     [
-        ("classification/train.py", "accuracy"),
         ("classification/study.py", "accuracy"),
         ("segmentation_3d/train.py", "dice"),
         ("spleen.yaml", "dice"),
@@ -285,8 +285,8 @@ def test_the_nnunet_example_ends_with_a_model_that_nnunet_predicts_with(run, tmp
 
 
 def without_documented_changes(script: str) -> str:
-    """Undo the page's list of changes in a script."""
-    (changes,) = re.findall(r"^```diff\n(.*?)^```", PAGE.read_text(), re.MULTILINE | re.DOTALL)
+    """Undo the tutorial's list of changes in a script."""
+    (changes,) = tutorials.blocks("diff", "own-script.md")
     for part in changes.split("@@\n"):
         lines = part.splitlines(keepends=True)
         before, after = ("".join(line[1:] or line for line in lines if line[0] != sign) for sign in "-+")

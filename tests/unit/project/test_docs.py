@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 import yaml
+from tests.documented import documented_job
 from tests.unit.operator.made_up_statistics import statistics
 
 from fedward_operator import reasons as operator_reasons
@@ -163,6 +164,21 @@ def test_the_links_in_messages_and_charts_have_a_target():
     assert {link for link in found if not has_target(link, ROOT / "README.md")} == set()
 
 
+def test_a_message_names_a_page_by_the_command_that_prints_it():
+    bare = []
+    for path in ROOT.glob("*/fedward*/**/*.py"):
+        source = path.read_text(encoding="utf-8")
+        if "docs/" not in source:
+            continue
+        nodes = list(ast.walk(ast.parse(source)))
+        docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
+        calls = [node for node in nodes if isinstance(node, ast.Call) and ast.unparse(node.func) == "manual_command"]
+        allowed = docstrings.union(*map(ast.walk, calls))
+        texts = [str(node.value) for node in nodes if isinstance(node, ast.Constant) and node not in allowed]
+        bare += [f"{path.name}: {text}" for text in texts if re.search(r"docs/[\w-]+/[\w-]+\.md", text)]
+    assert bare == [], "use manual_command of fedward_protocol.manual"
+
+
 def test_the_index_and_the_menu_list_every_page():
     docs = ROOT / "docs"
     pages = {str(page.relative_to(docs)) for page in docs.glob("*/*.md")}
@@ -187,8 +203,8 @@ def test_every_policy_in_the_documentation_is_valid():
         SitePolicySpec.model_validate(spec)
 
 
-def test_the_readmes_job_gets_a_plan_with_secure_aggregation():
-    (document,) = blocks(ROOT / "README.md")
+def test_the_manuals_job_gets_a_plan_with_secure_aggregation():
+    document = documented_job()
     document["metadata"]["uid"] = "0123456789"
     names = document["spec"]["sites"]["names"]
     job, _ = configured(FederatedJob.model_validate(document), dict.fromkeys(names, statistics()), has_gpu=True)
