@@ -65,6 +65,64 @@ class Wait:
     until: float | None
 
 
+@dataclass(frozen=True, slots=True)
+class Record:
+    """The decision to append an event to the job's journal, and then to decide again."""
+
+    event: events.AnyEvent
+
+
+@dataclass(frozen=True, slots=True)
+class Aggregate:
+    """Aggregate the closed round's updates into the next model."""
+
+    closed: events.RoundClosed
+
+
+Decision = Record | Aggregate | Wait
+
+
+def decide(
+    state: JobState,
+    away: Mapping[str, float],
+    now: float,
+    *,
+    waits_for_repair: bool = False,
+    advanced: Mapping[str, float] | None = None,
+    excused: frozenset[str] = frozenset(),
+) -> Decision:
+    """Return the aggregator's next action. It depends only on the arguments, so the call can be repeated.
+
+    With `waits_for_repair`, failed sites do not end the job: its round stays open until they join again.
+    `advanced` has the time at which each site's preparation or evaluation last advanced. Its deadline counts from then.
+    `excused` are the sites whose hospitals do not let the job run. If the others make a quorum, none is awaited.
+    """
+    if state.is_over:
+        return Wait(None)
+    if (pause := _decide_upgrade(state, away, now)) is not None:
+        return pause
+    ends_at = _active_deadline(state)
+    if ends_at is not None and now >= ends_at:
+        message = f"{state.plan.active_deadline_s:g} s have passed"
+        return Record(events.JobFailed(at=now, reason=Reason.DEADLINE_EXCEEDED, message=message))
+    if state.closed is not None and state.can_aggregate:
+        return _decide_aggregation(state, state.closed, away, now)
+    if state.latest is None:
+        return Wait(ends_at)  # for the initial model
+
+    if spent := _spent_sites(state, waits_for_repair=waits_for_repair):
+        return Record(events.BudgetsSpent(at=now, sites=spent))
+    has_quorum_without_excused = len(set(state.expected_sites) - excused) >= state.plan.rounds.quorum
+    if has_quorum_without_excused:
+        away = {site: _EXCUSED if site in excused else since for site, since in away.items()}
+    decision = _decide_phase(state, away, advanced or {}, now)
+    if waits_for_repair and _is_repairable(decision, state):
+        return Wait(ends_at)
+    if isinstance(decision, Wait):
+        return Wait(min((at for at in (decision.until, ends_at) if at is not None), default=None))
+    return decision
+
+
 def start_training(delivery: Delivery, rounds: Rounds, opened: float, now: float) -> Proceed | QuorumLost | Wait:
     """Decide whether the first round starts.
 
@@ -130,64 +188,6 @@ def end_evaluation(delivery: Delivery, rounds: Rounds, opened: float, now: float
         gone_at = max(delivery.away[site] for site in missing) + rounds.grace_s
         closes_at = min(closes_at, gone_at)
     return Proceed() if now >= closes_at else Wait(closes_at)
-
-
-@dataclass(frozen=True, slots=True)
-class Record:
-    """The decision to append an event to the job's journal, and then to decide again."""
-
-    event: events.AnyEvent
-
-
-@dataclass(frozen=True, slots=True)
-class Aggregate:
-    """Aggregate the closed round's updates into the next model."""
-
-    closed: events.RoundClosed
-
-
-Decision = Record | Aggregate | Wait
-
-
-def decide(
-    state: JobState,
-    away: Mapping[str, float],
-    now: float,
-    *,
-    waits_for_repair: bool = False,
-    advanced: Mapping[str, float] | None = None,
-    excused: frozenset[str] = frozenset(),
-) -> Decision:
-    """Return the aggregator's next action. It depends only on the arguments, so the call can be repeated.
-
-    With `waits_for_repair`, failed sites do not end the job: its round stays open until they join again.
-    `advanced` has the time at which each site's preparation or evaluation last advanced. Its deadline counts from then.
-    `excused` are the sites whose hospitals do not let the job run. If the others make a quorum, none is awaited.
-    """
-    if state.is_over:
-        return Wait(None)
-    if (pause := _decide_upgrade(state, away, now)) is not None:
-        return pause
-    ends_at = _active_deadline(state)
-    if ends_at is not None and now >= ends_at:
-        message = f"{state.plan.active_deadline_s:g} s have passed"
-        return Record(events.JobFailed(at=now, reason=Reason.DEADLINE_EXCEEDED, message=message))
-    if state.closed is not None and state.can_aggregate:
-        return _decide_aggregation(state, state.closed, away, now)
-    if state.latest is None:
-        return Wait(ends_at)  # for the initial model
-
-    if spent := _spent_sites(state, waits_for_repair=waits_for_repair):
-        return Record(events.BudgetsSpent(at=now, sites=spent))
-    has_quorum_without_excused = len(set(state.expected_sites) - excused) >= state.plan.rounds.quorum
-    if has_quorum_without_excused:
-        away = {site: _EXCUSED if site in excused else since for site, since in away.items()}
-    decision = _decide_phase(state, away, advanced or {}, now)
-    if waits_for_repair and _is_repairable(decision, state):
-        return Wait(ends_at)
-    if isinstance(decision, Wait):
-        return Wait(min((at for at in (decision.until, ends_at) if at is not None), default=None))
-    return decision
 
 
 def _decide_upgrade(state: JobState, away: Mapping[str, float], now: float) -> Record | Wait | None:
