@@ -1,4 +1,7 @@
-"""Decide what the aggregator does next: pure functions of the job's state."""
+"""Decide what the aggregator does next: pure functions of the job's state.
+
+`decide_round` shows the hub's part of a round.
+"""
 
 from __future__ import annotations
 
@@ -105,8 +108,8 @@ def decide(
     if ends_at is not None and now >= ends_at:
         message = f"{state.plan.active_deadline_s:g} s have passed"
         return Record(events.JobFailed(at=now, reason=Reason.DEADLINE_EXCEEDED, message=message))
-    if state.closed is not None and state.can_aggregate:
-        return _decide_aggregation(state, state.closed, away, now)
+    if state.can_aggregate:
+        return decide_round(state, away, advanced or {}, now)  # no site's failure can undo this round
     if state.latest is None:
         return Wait(ends_at)  # for the initial model
 
@@ -121,6 +124,69 @@ def decide(
     if isinstance(decision, Wait):
         return Wait(min((at for at in (decision.until, ends_at) if at is not None), default=None))
     return decision
+
+
+def decide_round(  # noqa: C901 - the steps of a round, in their order
+    state: JobState, away: Mapping[str, float], advanced: Mapping[str, float], now: float
+) -> Decision:
+    """Return the aggregator's next action in the current round.
+
+    `Job.run` decides again after each event, so a round passes through this function many times, from the first step
+    to the last. A restarted aggregator replays its journal, and thus continues at the same step.
+
+    Args:
+        away: the Unix time since which each absent site is disconnected.
+        advanced: the Unix time at which each site's preparation or evaluation last advanced.
+    """
+    rounds = state.plan.rounds
+    masking = state.masking
+
+    # 1. The sites train the latest model. With secure aggregation, a gateway only reports that its update is ready.
+    if state.sum_step in (Step.NONE, Step.READY) and not state.can_aggregate:
+        if (recovery := _recover_sum(state, away, now)) is not None:
+            return recovery
+        delivery = _trained_updates(state, away)
+        verdict = close_round(delivery, rounds, round_counts_from(state, away, advanced), now)
+        if isinstance(verdict, Wait):
+            return verdict
+        if isinstance(verdict, QuorumLost):
+            return Record(_quorum_lost(state, verdict.left, now))
+
+        # 2. There are enough updates. A plain round closes, and goes on with step 5. A secure sum gets its members.
+        if masking is None:
+            counted = {site: state.arrivals[site].digest for site in state.plan.sites if site in delivery.arrived}
+            return Record(_round_closed(state, counted, verdict.why, now))
+        ready = {site: masking.ready[site] for site in delivery.arrived}
+        return _begin_sum(state, masking, ready, None, now)
+
+    members = set(masking.members) if masking else set()
+    owing = set(rosters.awaited_members(state))
+    lost = rosters.lost_members(state)
+
+    # 3. The members exchange keys and secret shares through the hub (`sum_steps`), and upload their masked updates.
+    # The masks cancel only in the sum of all members. If one is lost, the sum is void, and step 1 begins again.
+    if masking is not None and state.sum_step in (Step.KEYS, Step.SHARES, Step.MASK):
+        if lost & owing or len(members - lost) < rounds.quorum:
+            return Record(events.SumVoided(at=now, round=state.round, missing=tuple(sorted(lost))))
+        if owing or len(members - lost - away.keys()) < rounds.quorum:
+            return _await_members(state, masking, owing or members & away.keys(), away, now)
+        counted = dict.fromkeys(masking.members, state.sum_id)
+        return Record(_round_closed(state, counted, "every member of the sum has delivered", now))
+
+    # 4. The round has closed, and a quorum of members must reveal the shares that open the sum.
+    if not state.can_aggregate:
+        # The sum may be open, so the job could only repeat it. Members that are away can still come back.
+        if len(members - (lost & owing)) >= rounds.quorum:
+            return Wait(None)
+        return Record(events.SumVoided(at=now, round=state.round, missing=tuple(sorted(lost & owing))))
+    assert state.closed is not None, "only a closed round can be aggregated"
+    # Each member that reveals its shares records the sum, and can then refuse another one after a restore.
+    grace_ends_at = state.closed.at + rounds.grace_s
+    if owing - lost - away.keys() and now < grace_ends_at:
+        return Wait(grace_ends_at)
+
+    # 5. `aggregate_round` makes the next model from the updates or their sum. Its event opens the next round.
+    return Aggregate(state.closed)
 
 
 def start_training(delivery: Delivery, rounds: Rounds, opened: float, now: float) -> Proceed | QuorumLost | Wait:
@@ -198,15 +264,6 @@ def _decide_upgrade(state: JobState, away: Mapping[str, float], now: float) -> R
     return Wait(None) if awaits_upgrade else Record(events.UpgradeEnded(at=now))
 
 
-def _decide_aggregation(
-    state: JobState, closed: events.RoundClosed, away: Mapping[str, float], now: float
-) -> Aggregate | Wait:
-    # Each member that reveals its shares records the sum, and can then refuse another one after a restore.
-    unrecorded = set(rosters.awaited_members(state)) - rosters.lost_members(state) - away.keys()
-    grace_ends_at = closed.at + state.plan.rounds.grace_s
-    return Wait(grace_ends_at) if unrecorded and now < grace_ends_at else Aggregate(closed)
-
-
 def _active_deadline(state: JobState) -> float | None:
     """Return the time at which the job fails for having run too long; None if there is none."""
     if state.plan.active_deadline_s is None:
@@ -262,7 +319,7 @@ def _has_sent_in_attempt(state: JobState, site: str) -> bool:
     return attempt == state.attempt
 
 
-def _is_repairable(decision: Record | Wait, state: JobState) -> bool:
+def _is_repairable(decision: Decision, state: JobState) -> bool:
     """Return whether the decision fails the job for a lost quorum that failed sites could restore by rejoining."""
     if not isinstance(decision, Record) or not isinstance(decision.event, events.JobFailed):
         return False
@@ -275,9 +332,7 @@ def _is_repairable(decision: Record | Wait, state: JobState) -> bool:
     return any(site not in tested for site in state.failed_sites)
 
 
-def _decide_phase(
-    state: JobState, away: Mapping[str, float], advanced: Mapping[str, float], now: float
-) -> Record | Wait:
+def _decide_phase(state: JobState, away: Mapping[str, float], advanced: Mapping[str, float], now: float) -> Decision:
     """Decide whether the job's current phase is over."""
     if state.sites_without_findings.issuperset(state.plan.training_sites) and not state.plan.only_tests:
         return Record(events.JobFailed(at=now, reason=Reason.LABEL_CONVENTION, message=_NOTHING_TO_LEARN))
@@ -291,12 +346,8 @@ def _decide_phase(
         return _decide_test_sum(state, away, now)
     if state.tested is not None:
         return _decide_test(state, away, advanced, now)
-    if state.masking is not None and state.masking.sum is None:
-        return _decide_members(state, state.masking, away, advanced, now)
-    if state.masking is not None:
-        return _decide_sum(state, state.masking, away, now)
-    if state.phase is Phase.TRAINING:
-        return _decide_round(state, away, advanced, now)
+    if state.phase is Phase.TRAINING or state.masking is not None:
+        return decide_round(state, away, advanced, now)
     return _decide_evaluation(state, away, advanced, now)
 
 
@@ -311,60 +362,52 @@ def _decide_start(
     return _act_on(verdict, events.TrainingStarted(at=now), state)
 
 
-def _decide_members(
-    state: JobState, masking: Masking, away: Mapping[str, float], advanced: Mapping[str, float], now: float
-) -> Record | Wait:
-    """Wait for trained updates by the rule of a plain round, and then name the members of their sum."""
+def _trained_updates(state: JobState, away: Mapping[str, float]) -> Delivery:
+    """Describe which sites have an update for the open round. For a secure sum, they must also be connected."""
+    delivery = _delivery(state, state.delivered, away)
+    if state.masking is None:
+        return delivery
+    ready = rosters.ready_sites(state, delivery.away.keys())
+    expected = delivery.expected - rosters.unreliable_sites(state, ready)
+    arrived = {site: report.at for site, report in ready.items() if site in expected}
+    return replace(delivery, expected=expected, arrived=arrived)
+
+
+def _recover_sum(state: JobState, away: Mapping[str, float], now: float) -> Record | Wait | None:
+    """Void an earlier release's sum, or repeat a sum that may have been opened; return None if there is neither."""
+    if state.masking is None:
+        return None
     if state.arrivals or state.closed is not None:
         return Record(events.SumVoided(at=now, round=state.round))  # an earlier release has masked these
-    delivery = _delivery(state, {}, away)
-    ready = rosters.ready_sites(state, delivery.away.keys())
+    ready = rosters.ready_sites(state, away.keys() | state.failed_sites.keys())
     repeated = rosters.roster_to_repeat(state, ready)
-    if repeated is not None:
-        if failed := delivery.failed.intersection(repeated.members):
-            message = f"{rosters.describe_repeat(state, repeated)}, but {', '.join(sorted(failed))} has failed"
-            return Record(events.JobFailed(at=now, reason=Reason.QUORUM_LOST, message=message[:1024]))
-        if rosters.lacking_for(repeated, ready):
-            return Wait(None)
-    else:
-        expected = delivery.expected - rosters.unreliable_sites(state, ready)
-        ready = {site: report for site, report in ready.items() if site in expected}
-        delivery = replace(delivery, expected=expected, arrived={site: report.at for site, report in ready.items()})
-        verdict = close_round(delivery, state.plan.rounds, round_counts_from(state, away, advanced), now)
-        if isinstance(verdict, QuorumLost):
-            return Record(_quorum_lost(state, verdict.left, now))
-        if isinstance(verdict, Wait):
-            return verdict
+    if repeated is None:
+        return None
+    if failed := set(repeated.members).intersection(state.failed_sites):
+        message = f"{rosters.describe_repeat(state, repeated)}, but {', '.join(sorted(failed))} has failed"
+        return Record(events.JobFailed(at=now, reason=Reason.QUORUM_LOST, message=message[:1024]))
+    if rosters.lacking_for(repeated, ready):
+        return Wait(None)
+    return _begin_sum(state, state.masking, ready, repeated, now)
+
+
+def _begin_sum(
+    state: JobState, masking: Masking, ready: rosters.Ready, repeated: events.Roster | None, now: float
+) -> Record | Wait:
+    """Name the members of the next sum, once the pause after void sums is over."""
     if now < (begins_at := rosters.next_sum_at(masking)):
         return Wait(begins_at)
     return Record(rosters.begin_sum(state, ready, repeated, now))
 
 
-def _decide_sum(state: JobState, masking: Masking, away: Mapping[str, float], now: float) -> Record | Wait:
-    """Close the round once all members' updates have arrived, or void a sum that cannot be opened."""
+def _await_members(
+    state: JobState, masking: Masking, awaited: set[str], away: Mapping[str, float], now: float
+) -> Record | Wait:
+    """Wait for members of the open sum. One is given up only if the other sites can make a sum without it."""
     assert masking.sum is not None, "the members have been named"
     rounds = state.plan.rounds
-    members = set(masking.members)
-    lost = rosters.lost_members(state)
-    owing = set(rosters.awaited_members(state))
-    if state.sum_step == Step.REVEAL:
-        # The sum may be open, so the job could only repeat it. Members that are away can still come back.
-        if len(members - (lost & owing)) >= rounds.quorum:
-            return Wait(None)
-        return Record(events.SumVoided(at=now, round=state.round, missing=tuple(sorted(lost & owing))))
-    if lost & owing or len(members - lost) < rounds.quorum:
-        return Record(events.SumVoided(at=now, round=state.round, missing=tuple(sorted(lost))))
-    if not owing and len(members - lost - away.keys()) >= rounds.quorum:
-        counted = dict.fromkeys(masking.members, state.sum_id)
-        missing = tuple(site for site in state.expected_sites if site not in members)
-        why = "every member of the sum has delivered"
-        closed = partial(events.RoundClosed, at=now, round=state.round, counted=counted, missing=missing, why=why)
-        return Record(closed(refused=masking.sum.refused))
-
-    # A member is given up only if the other sites can make a sum without it.
-    awaited = owing or members & away.keys()
     if rosters.roster_to_repeat(state, masking.ready) is not None:
-        awaited &= away.keys()  # the next sum would need a slow member just as well
+        awaited = awaited & away.keys()  # the next sum would need a slow member just as well
     deadline = max(state.opened_at, masking.sum.at) + rounds.deadline_s + rounds.grace_s
     given_up_at = {site: min(away.get(site, deadline) + rounds.grace_s, deadline) for site in awaited}
     given_up = {site for site, at in given_up_at.items() if at <= now}
@@ -375,20 +418,11 @@ def _decide_sum(state: JobState, masking: Masking, away: Mapping[str, float], no
     return Wait(min((at for at in given_up_at.values() if at > now), default=None))
 
 
-def _decide_round(
-    state: JobState, away: Mapping[str, float], advanced: Mapping[str, float], now: float
-) -> Record | Wait:
-    arrived = state.delivered
-    counts_from = round_counts_from(state, away, advanced)
-    verdict = close_round(_delivery(state, arrived, away), state.plan.rounds, counts_from, now)
-    closed = events.RoundClosed(
-        at=now,
-        round=state.round,
-        counted={site: state.arrivals[site].digest for site in state.plan.sites if site in arrived},
-        missing=tuple(site for site in state.expected_sites if site not in arrived),
-        why=verdict.why if isinstance(verdict, Proceed) else "",
-    )
-    return _act_on(verdict, closed, state)
+def _round_closed(state: JobState, counted: dict[str, bytes], why: str, now: float) -> events.RoundClosed:
+    """Return the event that closes the open round. `counted` has the digest of each site's update."""
+    missing = tuple(site for site in state.expected_sites if site not in counted)
+    refused = state.masking.sum.refused if state.masking and state.masking.sum else {}
+    return events.RoundClosed(at=now, round=state.round, counted=counted, missing=missing, why=why, refused=refused)
 
 
 def _decide_evaluation(
