@@ -8,22 +8,16 @@ secure aggregation it waits until the hub has named the members of its sum, and 
 from __future__ import annotations
 
 import asyncio
-import hashlib
-import json
 import logging
 import math
-import tempfile
-import time
 from collections.abc import AsyncGenerator, Callable, Collection, Mapping
-from contextlib import aclosing, suppress
-from dataclasses import dataclass, replace
+from contextlib import aclosing
 from functools import partial
 from pathlib import Path
-from shutil import rmtree
 from typing import TYPE_CHECKING, cast
 
 import grpc
-from pydantic import JsonValue, TypeAdapter
+from pydantic import JsonValue
 
 from fedward_node.gateway.audit_log.audit import JobAudit
 from fedward_node.gateway.budgets.ledger import Ledger
@@ -39,16 +33,16 @@ from fedward_node.gateway.scores import evaluations
 from fedward_node.gateway.scores.noisy_scores import NoisyReleases, take_cases
 from fedward_node.gateway.scores.single_cases import CaseChunks
 from fedward_node.gateway.storage.cohorts import Cohorts
-from fedward_node.gateway.updates.filters import Release, filter_update, open_submitted, shared_part
-from fedward_node.gateway.updates.keys import derive_key, load_key
+from fedward_node.gateway.updates.filters import Release
 from fedward_node.gateway.updates.masking import Sum
-from fedward_node.gateway.updates.offers import Offer, Training
-from fedward_node.gateway.updates.receiving import IncomingUpdate, SubmitContext
+from fedward_node.gateway.updates.offers import Training
+from fedward_node.gateway.updates.receiving import IncomingUpdate, Submission, SubmitContext
+from fedward_node.gateway.updates.update_store import UpdateStore, find_stored, update_file
 from fedward_node.sending import file_chunks, send_update, submitter
-from fedward_protocol.encodings.updates import largest_update_nbytes, open_update
-from fedward_protocol.files import digest_file, write_file
+from fedward_protocol.encodings.updates import largest_update_nbytes
+from fedward_protocol.files import write_file
 from fedward_protocol.job_token import JobToken
-from fedward_protocol.plan import Encoding, Filter, Plan
+from fedward_protocol.plan import Plan
 from fedward_protocol.privacy import shared_noise
 from fedward_protocol.privacy.composition import round_cost
 from fedward_protocol.reasons import Reason, RefusedError
@@ -66,52 +60,12 @@ if TYPE_CHECKING:
     from fedward_protocol.wire.federation_pb2_grpc import FederationAsyncStub
 
 
-_RELEASE = TypeAdapter(Release)
 _SUM_IS_OVER = (Reason.ROUND_CLOSED, Reason.WRONG_ROUND, Reason.WRONG_MODEL)
 _log = logging.getLogger(__name__)
 
 
-@dataclass(frozen=True, slots=True)
-class _Submission:
-    """An update whose header a trainer has sent to the gateway, with everything needed to process it.
-
-    Attributes:
-        header: the update's header, as the gateway has checked and rebuilt it.
-        loss: the (ε, δ) for one patient that the trainer reports.
-        context: the trainer's call, from which the update's chunks are read.
-        channel: the channel to the aggregator.
-        rejections: how often the hub had stopped the site for a faulty update before this one was trained.
-    """
-
-    token: JobToken
-    plan: Plan
-    header: pb.UpdateHeader
-    loss: tuple[float, float]
-    context: SubmitContext
-    channel: grpc.aio.Channel
-    rejections: int
-
-    @property
-    def filters(self) -> tuple[Filter, ...]:
-        return Allowance.of_token(self.token, self.plan).filters
-
-    @property
-    def filter_settings(self) -> str:
-        return json.dumps([rule.model_dump(mode="json") for rule in self.filters], sort_keys=True)
-
-    @property
-    def encoding(self) -> Encoding:
-        if self.plan.aggregation.is_secure:
-            return "fp32"  # masks cancel only if no encoding rounds the masked values
-        return self.plan.transport.encoding
-
-
 class Submissions:
     """Sends updates to aggregators.
-
-    A filtered update is kept until the aggregator has acknowledged it, so that a repeated submission sends the same
-    bytes and is charged once. Its files are `.json` (a description), `.DIGEST.safetensors` (the update) and in the end
-    `.receipt`. Syncing the update to disk would take much of a round, so it is made again if a power cut damages it.
 
     Args:
         state: the gateway's folder.
@@ -125,9 +79,7 @@ class Submissions:
         self, state: Path, masking: MaskedRounds, audit: JobAudit, metrics: Metrics, cohorts: Cohorts | None = None
     ) -> None:
         self._cohorts = cohorts or Cohorts(state, audit)
-        self._folder = state / "releases"
-        self._folder.mkdir(parents=True, exist_ok=True)
-        self._key = load_key(state / "noise.key")
+        self._store = UpdateStore(state, metrics)
         self._ledger = Ledger(state / "ledger.db")
         self._quota = Quota(state)
         self._noisy = NoisyReleases(state, metrics)
@@ -137,7 +89,6 @@ class Submissions:
         self._layouts: dict[tuple[str, int], Layout] = {}
         self._relayed: dict[str, IncomingUpdate] = {}
         self._uploads = Limiter("upload")
-        self._filtering = asyncio.Lock()  # filters need a whole core, and scratch space as large as the model
 
     async def submit(
         self, token: JobToken, plan: Plan, context: SubmitContext, channel: grpc.aio.Channel
@@ -157,7 +108,7 @@ class Submissions:
         """
         received = await _read_header(context, token)
         header, loss = await self._rebuild_header(received, token, plan)
-        submission = _Submission(token, plan, header, loss, context, channel, received.rejections)
+        submission = Submission(token, plan, header, loss, context, channel, received.rejections)
         if plan.aggregation.is_secure:
             return await self._submit_masked(submission)
         if submission.filters or await self._has_room_for_covariance(submission):
@@ -196,7 +147,7 @@ class Submissions:
         self._cohorts.revisions.mark(header.report, token.job.uid, has_noise=allowance.noise is not None)
         return header, loss
 
-    async def _has_room_for_covariance(self, submission: _Submission) -> bool:
+    async def _has_room_for_covariance(self, submission: Submission) -> bool:
         """Return whether the update must be read before any of it leaves, because it could hold a covariance."""
         if not submission.plan.training.prediction_checks:
             return False
@@ -220,18 +171,18 @@ class Submissions:
             report.ClearField("metrics")
             report.ClearField("summaries")
 
-    async def _submit_unchanged(self, submission: _Submission) -> pb.UpdateReply:
+    async def _submit_unchanged(self, submission: Submission) -> pb.UpdateReply:
         header = submission.header
         await self._layout(header, submission.plan, submission.channel)  # refuses an update that is too large
         chunks = partial(self._relayed_update(header).relay, submission.context)
         return await self._send_plain(submission, Release(header.digest.hex(), header.nbytes), chunks)
 
-    async def _submit_filtered(self, submission: _Submission) -> pb.UpdateReply:
-        description = self._description(submission, self._release_key(submission).hex()[:32])
+    async def _submit_filtered(self, submission: Submission) -> pb.UpdateReply:
+        description = self._store.description(submission, self._store.release_key(submission).hex()[:32])
         adopt_release(description, submission.header, submission.filters, submission.encoding)
         return await self._submit_once(submission, description)
 
-    async def _submit_masked(self, submission: _Submission) -> pb.UpdateReply:
+    async def _submit_masked(self, submission: Submission) -> pb.UpdateReply:
         """Offer an update, and mask it for each sum that the hub begins, until the trainer ends the call."""
         token = submission.token
         header = submission.header
@@ -252,7 +203,7 @@ class Submissions:
                 if reply.HasField("refusal") and reply.refusal.reason not in _SUM_IS_OVER:
                     return reply
 
-    def _training_of(self, submission: _Submission) -> Training:
+    def _training_of(self, submission: Submission) -> Training:
         token = submission.token
         shares_weight = Allowance.of_token(token, submission.plan).states_no_findings
         return Training(
@@ -264,7 +215,7 @@ class Submissions:
             has_no_findings=shares_weight and self._quota.states_no_findings(token, is_claimed=False),
         )
 
-    async def _hold(self, submission: _Submission, training: Training, identity: tuple[object, ...]) -> HeldUpdate:
+    async def _hold(self, submission: Submission, training: Training, identity: tuple[object, ...]) -> HeldUpdate:
         """Receive, filter and measure an update, and charge it if anything about it leaves before its sum."""
         token = submission.token
         header = submission.header
@@ -272,45 +223,15 @@ class Submissions:
         has_shared_noise = shared_noise.settings_of(submission.plan) is not None
         if has_shared_noise:
             await self._check_first_version(token, header)
-        raw = await self._store(header, self._description(submission, "masked"), submission.context)
+        raw = await self._store.receive(header, self._store.description(submission, "masked"), submission.context)
         # Continues if the trainer disconnects, so that the file is deleted.
-        release, offer = await asyncio.shield(self._measure(submission, raw, layout, training))
+        release, offer = await asyncio.shield(self._store.measure(submission, raw, layout, training))
         if has_shared_noise:
             return self._masking.hold(token, identity, offer, release, pb.Release(), {"round": header.round})
         facts = await self._charge(submission, release, header.digest)
         return self._masking.hold(token, identity, offer, release, _release_message(release, facts), facts)
 
-    async def _measure(
-        self, submission: _Submission, raw: Path, layout: Layout, training: Training
-    ) -> tuple[Release, Offer]:
-        """Filter and measure the update in the file `raw`. Its deleted files last while they are mapped."""
-        header = submission.header
-        settings = submission.plan.model
-        filtered = raw.with_suffix(".draft")
-
-        def run() -> tuple[Release, Offer]:
-            started = time.monotonic()
-            try:
-                if submission.filters:
-                    key = self._release_key(submission)
-                    release = filter_update(raw, layout, submission.filters, "fp32", filtered, key, settings)
-                    update = open_update(filtered, layout, "fp32")
-                else:
-                    release = Release(header.digest.hex(), header.nbytes, nbytes_in=layout.encoded("fp32").nbytes)
-                    update = shared_part(open_submitted(raw, layout, "fp32"), layout, settings)
-                digest = bytes.fromhex(release.digest)
-                offer = Offer.measure(submission.plan, header, layout, update, digest, training)
-                release = replace(release, seconds=time.monotonic() - started)
-                self._metrics.filter_seconds.observe(release.seconds)
-                return release, offer
-            finally:
-                raw.unlink(missing_ok=True)
-                filtered.unlink(missing_ok=True)
-
-        async with self._filtering:
-            return await asyncio.to_thread(run)
-
-    async def _send_masked(self, submission: _Submission, held: HeldUpdate, joined: Sum) -> pb.UpdateReply:
+    async def _send_masked(self, submission: Submission, held: HeldUpdate, joined: Sum) -> pb.UpdateReply:
         header = pb.UpdateHeader()
         header.CopyFrom(submission.header)
         facts = dict(held.facts)
@@ -327,7 +248,7 @@ class Submissions:
         _hide_number_of_cases(header)
         return await self._send(submission, header, facts, partial(masked_chunks, partial(held.masking.masked, joined)))
 
-    async def _submit_once(self, submission: _Submission, description: Path) -> pb.UpdateReply:
+    async def _submit_once(self, submission: Submission, description: Path) -> pb.UpdateReply:
         """Filter an update and send it to the hub, reusing the results of an earlier try.
 
         `description` is the JSON file that describes the filtered update. A stored update is not filtered again, and
@@ -336,23 +257,23 @@ class Submissions:
         receipt = description.with_suffix(".receipt")
         if receipt.exists():
             return pb.UpdateReply(receipt=pb.Receipt.FromString(receipt.read_bytes()))
-        release = await asyncio.to_thread(_find_stored, description)
+        release = await asyncio.to_thread(find_stored, description)
         if release is None:
             release = await self._make_release(submission, description)
-        file = _update_file(description, release)
+        file = update_file(description, release)
         reply = await self._send_plain(submission, release, partial(file_chunks, file))
         if reply.WhichOneof("body") == "receipt":
             write_file(receipt, reply.receipt.SerializeToString())
             file.unlink(missing_ok=True)
         return reply
 
-    async def _make_release(self, submission: _Submission, description: Path) -> Release:
+    async def _make_release(self, submission: Submission, description: Path) -> Release:
         """Receive the trainer's update, and store it filtered."""
         header = submission.header
         layout = await self._layout(header, submission.plan, submission.channel)
-        raw = await self._store(header, description, submission.context)
+        raw = await self._store.receive(header, description, submission.context)
         # Continues if the trainer disconnects; it will submit the same update again.
-        return await asyncio.shield(self._filter(submission, raw, layout, description))
+        return await asyncio.shield(self._store.filter(submission, raw, layout, description))
 
     async def _check_first_version(self, token: JobToken, header: pb.UpdateHeader) -> None:
         """Refuse a second, different update for the same round, in a job whose sites each add a share of the noise.
@@ -366,7 +287,7 @@ class Submissions:
             raise RefusedError(Reason.SECURE_AGGREGATION_FAILED, detail)
 
     async def _send_plain(
-        self, submission: _Submission, release: Release, chunks: Callable[[Compression, int], AsyncGenerator[bytes]]
+        self, submission: Submission, release: Release, chunks: Callable[[Compression, int], AsyncGenerator[bytes]]
     ) -> pb.UpdateReply:
         """Record an update in the ledger and the audit log, send it to the hub, and return the hub's reply."""
         # Both records come first, so that nothing leaves if either fails.
@@ -380,7 +301,7 @@ class Submissions:
 
     async def _send(
         self,
-        submission: _Submission,
+        submission: Submission,
         header: pb.UpdateHeader,
         facts: Mapping[str, JsonValue],
         chunks: Callable[[int], AsyncGenerator[bytes]],
@@ -402,7 +323,7 @@ class Submissions:
         finally:
             call.cancel()
 
-    async def _charge(self, submission: _Submission, release: Release, trained: bytes) -> dict[str, JsonValue]:
+    async def _charge(self, submission: Submission, release: Release, trained: bytes) -> dict[str, JsonValue]:
         """Record an update's privacy loss in the ledger, and return the audit log's facts about the update's cost.
 
         `trained` is the digest of the trainer's file.
@@ -446,7 +367,7 @@ class Submissions:
             **_noise_facts(plan),
         }
 
-    async def _record(self, submission: _Submission, header: pb.UpdateHeader, facts: Mapping[str, JsonValue]) -> None:
+    async def _record(self, submission: Submission, header: pb.UpdateHeader, facts: Mapping[str, JsonValue]) -> None:
         """Write the audit record of an update that is about to leave with this header."""
         plan = submission.plan
         report = header.report
@@ -469,17 +390,11 @@ class Submissions:
     def forget(self, job: str) -> None:
         """Delete a job's filtered updates."""
         self._masking.forget(job)
-        rmtree(self._job_folder(job), ignore_errors=True)
+        self._store.forget(job)
 
     def sweep(self, jobs: Collection[str]) -> None:
-        """Delete the stored filtered updates of all jobs except `jobs`.
-
-        Nothing is lost, because filtering an update again gives the same bytes.
-        """
-        kept = {self._job_folder(job) for job in jobs}
-        for folder in self._folder.iterdir():
-            if folder not in kept:
-                rmtree(folder, ignore_errors=True)
+        """Drop the updates and layouts of all jobs except `jobs`."""
+        self._store.sweep(jobs)
         self._layouts = {(job, attempt): layout for (job, attempt), layout in self._layouts.items() if job in jobs}
         self._relayed = {job: update for job, update in self._relayed.items() if job in jobs}
 
@@ -489,28 +404,6 @@ class Submissions:
         if job not in self._relayed or not self._relayed[job].matches(header):
             self._relayed[job] = IncomingUpdate(header)
         return self._relayed[job]
-
-    def _job_folder(self, job: str) -> Path:
-        # The uid comes from the hub, so it is not used as a file name.
-        return self._folder / hashlib.sha256(job.encode()).hexdigest()[:32]
-
-    def _description(self, submission: _Submission, name: str) -> Path:
-        token = submission.token
-        return self._job_folder(token.job.uid) / f"{token.attempt}-{submission.header.round}-{name}.json"
-
-    def _release_key(self, submission: _Submission) -> bytes:
-        """Derive the secret key that seeds the noise which the filters add to an update.
-
-        The key is the same only if the same update is submitted again with the same filters and encoding.
-        """
-        token = submission.token
-        header = submission.header
-        settings = submission.filter_settings
-        # A sum that is repeated in a new attempt must not differ by one site's noise.
-        attempt = 0 if submission.plan.aggregation.is_secure else token.attempt
-        return derive_key(
-            self._key, token.job.uid, attempt, header.round, header.digest.hex(), settings, submission.encoding
-        )
 
     async def _layout(self, header: pb.UpdateHeader, plan: Plan, channel: grpc.aio.Channel) -> Layout:
         """Return the names and shapes of the model's tensors, which are fetched from the hub once for each attempt.
@@ -526,46 +419,6 @@ class Submissions:
             detail = f"{header.nbytes} bytes; an update of this model has {largest} at most"
             raise RefusedError(Reason.TOO_LARGE, detail)
         return self._layouts[key]
-
-    async def _store(self, header: pb.UpdateHeader, description: Path, context: SubmitContext) -> Path:
-        """Delete the files of the job's other rounds, write the trainer's update to a new file, and return it."""
-        folder = description.parent
-        folder.mkdir(exist_ok=True)
-        for old in folder.iterdir():
-            if not old.name.startswith(f"{header.job.attempt}-{header.round}-"):
-                old.unlink()
-        with tempfile.NamedTemporaryFile(dir=folder, prefix=description.stem, suffix=".raw", delete=False) as file:
-            try:
-                # In one piece: the noise is derived from the digest, so the file must have exactly that digest.
-                async for _, data in IncomingUpdate(header).receive(context):
-                    file.write(data)
-            except BaseException:
-                Path(file.name).unlink()  # noqa: ASYNC240 - takes no time
-                raise
-        return Path(file.name)
-
-    async def _filter(self, submission: _Submission, raw: Path, layout: Layout, description: Path) -> Release:
-        """Filter the update in the file `raw`, store the result, and delete `raw`."""
-        key = self._release_key(submission)
-
-        def run() -> Release:
-            draft = raw.with_suffix(".draft")
-            try:
-                if found := _find_stored(description):  # made for an earlier call of the same trainer
-                    return found
-                release = filter_update(
-                    raw, layout, submission.filters, submission.encoding, draft, key, submission.plan.model
-                )
-                draft.replace(_update_file(description, release))
-                write_file(description, _RELEASE.dump_json(release))
-                self._metrics.filter_seconds.observe(release.seconds)
-                return release
-            finally:
-                raw.unlink()
-                draft.unlink(missing_ok=True)
-
-        async with self._filtering:
-            return await asyncio.to_thread(run)
 
 
 async def _read_header(context: SubmitContext, token: JobToken) -> pb.UpdateHeader:
@@ -628,28 +481,3 @@ def _hide_number_of_cases(header: pb.UpdateHeader) -> None:
     header.report.steps = 0
     # The exact mean would reveal its denominator, the number of steps.
     header.report.train_loss = float(f"{header.report.train_loss:.3g}")
-
-
-def _update_file(description: Path, release: Release) -> Path:
-    return description.with_suffix(f".{release.digest}.safetensors")
-
-
-def _read_release(description: Path) -> Release | None:
-    return _RELEASE.validate_json(description.read_bytes()) if description.exists() else None
-
-
-def _find_stored(description: Path) -> Release | None:
-    """Read the JSON file `description`, which describes a filtered update from an earlier try to send it.
-
-    Return None if the update must be filtered again, because the description is missing, or because the update's file
-    is missing or damaged and the aggregator has not acknowledged it.
-    """
-    release = _read_release(description)
-    if release is None:
-        return None
-    with suppress(FileNotFoundError):
-        if digest_file(_update_file(description, release)).digest.hex() == release.digest:
-            return release
-    if description.with_suffix(".receipt").exists():
-        return release  # the file was deleted after the acknowledgement
-    return None

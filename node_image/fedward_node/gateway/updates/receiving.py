@@ -4,11 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+import json
 from collections import deque
 from collections.abc import AsyncGenerator
+from dataclasses import dataclass
 
 import grpc
 
+from fedward_node.gateway.limits.disclosure import Allowance
+from fedward_protocol.job_token import JobToken
+from fedward_protocol.plan import Encoding, Filter, Plan
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import Compression, chunk_data, pack_chunk
 from fedward_protocol.wire import federation_pb2 as pb
@@ -20,6 +25,41 @@ SubmitContext = grpc.aio.ServicerContext[pb.UpdatePart, pb.UpdateReply]
 
 _CHECKPOINTS = 1024
 """How many states of the digest are kept: more than the chunks that can be in transit when a connection breaks."""
+
+
+@dataclass(frozen=True, slots=True)
+class Submission:
+    """An update whose header a trainer has sent to the gateway, with everything needed to process it.
+
+    Attributes:
+        header: the update's header, as the gateway has checked and rebuilt it.
+        loss: the (ε, δ) for one patient that the trainer reports.
+        context: the trainer's call, from which the update's chunks are read.
+        channel: the channel to the aggregator.
+        rejections: how often the hub had stopped the site for a faulty update before this one was trained.
+    """
+
+    token: JobToken
+    plan: Plan
+    header: pb.UpdateHeader
+    loss: tuple[float, float]
+    context: SubmitContext
+    channel: grpc.aio.Channel
+    rejections: int
+
+    @property
+    def filters(self) -> tuple[Filter, ...]:
+        return Allowance.of_token(self.token, self.plan).filters
+
+    @property
+    def filter_settings(self) -> str:
+        return json.dumps([rule.model_dump(mode="json") for rule in self.filters], sort_keys=True)
+
+    @property
+    def encoding(self) -> Encoding:
+        if self.plan.aggregation.is_secure:
+            return "fp32"  # masks cancel only if no encoding rounds the masked values
+        return self.plan.transport.encoding
 
 
 class IncomingUpdate:
