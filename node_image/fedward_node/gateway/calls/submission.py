@@ -3,6 +3,8 @@
 An update is first filtered. Then its privacy loss is recorded in the ledger, it is recorded in the audit log, and only
 then is it sent. Without filters and secure aggregation, it is forwarded while it arrives from the trainer. With
 secure aggregation it waits until the hub has named the members of its sum, and is masked while it is sent.
+
+`Submissions.submit` shows the gateway's part of a round.
 """
 
 from __future__ import annotations
@@ -21,7 +23,7 @@ from pydantic import JsonValue
 
 from fedward_node.gateway.audit_log.audit import JobAudit
 from fedward_node.gateway.budgets.ledger import Ledger
-from fedward_node.gateway.calls.masked_rounds import HeldUpdate, MaskedRounds, masked_chunks
+from fedward_node.gateway.calls.masked_rounds import MaskedRounds, masked_chunks
 from fedward_node.gateway.calls.relay import check_sender, check_training_size
 from fedward_node.gateway.limits import egress
 from fedward_node.gateway.limits.bandwidth import Limiter
@@ -93,7 +95,9 @@ class Submissions:
     async def submit(
         self, token: JobToken, plan: Plan, context: SubmitContext, channel: grpc.aio.Channel
     ) -> pb.UpdateReply:
-        """Send a trainer's update, and return the aggregator's answer.
+        """Take a trainer's update through the gateway's part of a round, and return the aggregator's answer.
+
+        With secure aggregation this usually lasts until the trainer ends the call, on the hub's next instruction.
 
         Args:
             token: the trainer's job token.
@@ -106,14 +110,91 @@ class Submissions:
             grpc.aio.AioRpcError, ConnectionError: the aggregator refused the call, or the connection broke.
             OSError: the disk is full or broken.
         """
+        # 1. Check that the update may leave, and rebuild its header field by field.
         received = await _read_header(context, token)
         header, loss = await self._rebuild_header(received, token, plan)
         submission = Submission(token, plan, header, loss, context, channel, received.rejections)
-        if plan.aggregation.is_secure:
-            return await self._submit_masked(submission)
-        if submission.filters or await self._has_room_for_covariance(submission):
-            return await self._submit_filtered(submission)
-        return await self._submit_unchanged(submission)
+        if not plan.aggregation.is_secure:
+            return await self._submit_plain(submission)
+
+        # 2. Receive and filter the update, unless an earlier call has brought the same one.
+        has_shared_noise = shared_noise.settings_of(plan) is not None
+        training = self._training_of(submission)
+        # A trainer that has lost its state draws new noise, so the update that is paid for already takes its place.
+        version = submission.rejections if training.is_private else header.digest
+        identity = (header.round, header.model_digest, training.basis, version)
+        held = self._masking.find(token)
+        if held is None or held.identity != identity:
+            layout = await self._layout(header, plan, channel)
+            if has_shared_noise:
+                await self._check_first_version(token, header)
+            raw = await self._store.receive(header, self._store.description(submission, "masked"), context)
+            # Continues if the trainer disconnects, so that the file is deleted.
+            release, offer = await asyncio.shield(self._store.measure(submission, raw, layout, training))
+
+            # 3. Charge the ledger now if anything about the update leaves before its sum.
+            facts: dict[str, JsonValue]
+            if has_shared_noise:
+                facts = {"round": header.round}
+                report = pb.Release()
+            else:
+                facts = await self._charge(submission, release, header.digest)
+                report = _release_message(release, facts)
+            held = self._masking.hold(token, identity, offer, release, report, facts)
+
+        async with aclosing(self._masking.requested_sums(token, held)) as sums:
+            while True:  # a void sum needs the update again, under new masks
+                # 4. Wait while `MaskedRounds.answer` reports the update as ready, and exchanges keys and shares.
+                with self._metrics.of(token.job).awaiting_sum():
+                    joined = await anext(sums)
+
+                # 5. Charge the ledger if step 3 has not, and then write the audit log.
+                facts = dict(held.facts)
+                if has_shared_noise:
+                    # Such a job has no filters, so the release is the trainer's file.
+                    facts = await self._charge(submission, held.release, bytes.fromhex(held.release.digest))
+                facts["masked_with"] = {**joined.member.fingerprints}
+                if joined.record.abstaining:
+                    facts["abstaining"] = [*joined.record.abstaining]
+                leaving = _header_for_sum(header, _release_message(held.release, facts), joined)
+                await self._record(submission, leaving, facts)
+
+                # 6. Only now send the update, which is masked on the way. `MaskedRounds.answer` then reveals shares.
+                _hide_number_of_cases(leaving)
+                chunks = partial(masked_chunks, partial(held.masking.masked, joined))
+                reply = await self._send(submission, leaving, facts, chunks)
+                if reply.refusal.reason == Reason.ALREADY_SUBMITTED:
+                    raise RefusedError(Reason.WRONG_OFFSET, "the hub still has the update of a void sum")
+                if reply.HasField("refusal") and reply.refusal.reason not in _SUM_IS_OVER:
+                    return reply
+
+    async def _submit_plain(self, submission: Submission) -> pb.UpdateReply:
+        """Send an update without secure aggregation. A filtered one reuses the results of an earlier try."""
+        header = submission.header
+        if not submission.filters and not await self._has_room_for_covariance(submission):
+            await self._layout(header, submission.plan, submission.channel)  # refuses an update that is too large
+            chunks = partial(self._relayed_update(header).relay, submission.context)
+            return await self._send_plain(submission, Release(header.digest.hex(), header.nbytes), chunks)
+
+        description = self._store.description(submission, self._store.release_key(submission).hex()[:32])
+        adopt_release(description, header, submission.filters, submission.encoding)
+        receipt = description.with_suffix(".receipt")
+        if receipt.exists():
+            return pb.UpdateReply(receipt=pb.Receipt.FromString(receipt.read_bytes()))
+
+        release = await asyncio.to_thread(find_stored, description)
+        if release is None:
+            layout = await self._layout(header, submission.plan, submission.channel)
+            raw = await self._store.receive(header, description, submission.context)
+            # Continues if the trainer disconnects; it will submit the same update again.
+            release = await asyncio.shield(self._store.filter(submission, raw, layout, description))
+
+        file = update_file(description, release)
+        reply = await self._send_plain(submission, release, partial(file_chunks, file))
+        if reply.WhichOneof("body") == "receipt":
+            write_file(receipt, reply.receipt.SerializeToString())
+            file.unlink(missing_ok=True)
+        return reply
 
     async def _rebuild_header(
         self, received: pb.UpdateHeader, token: JobToken, plan: Plan
@@ -171,38 +252,6 @@ class Submissions:
             report.ClearField("metrics")
             report.ClearField("summaries")
 
-    async def _submit_unchanged(self, submission: Submission) -> pb.UpdateReply:
-        header = submission.header
-        await self._layout(header, submission.plan, submission.channel)  # refuses an update that is too large
-        chunks = partial(self._relayed_update(header).relay, submission.context)
-        return await self._send_plain(submission, Release(header.digest.hex(), header.nbytes), chunks)
-
-    async def _submit_filtered(self, submission: Submission) -> pb.UpdateReply:
-        description = self._store.description(submission, self._store.release_key(submission).hex()[:32])
-        adopt_release(description, submission.header, submission.filters, submission.encoding)
-        return await self._submit_once(submission, description)
-
-    async def _submit_masked(self, submission: Submission) -> pb.UpdateReply:
-        """Offer an update, and mask it for each sum that the hub begins, until the trainer ends the call."""
-        token = submission.token
-        header = submission.header
-        training = self._training_of(submission)
-        # A trainer that has lost its state draws new noise, so the update that is paid for already takes its place.
-        version = submission.rejections if training.is_private else header.digest
-        identity = (header.round, header.model_digest, training.basis, version)
-        held = self._masking.find(token)
-        if held is None or held.identity != identity:
-            held = await self._hold(submission, training, identity)
-        async with aclosing(self._masking.requested_sums(token, held)) as sums:
-            while True:
-                with self._metrics.of(token.job).awaiting_sum():
-                    joined = await anext(sums)
-                reply = await self._send_masked(submission, held, joined)
-                if reply.refusal.reason == Reason.ALREADY_SUBMITTED:
-                    raise RefusedError(Reason.WRONG_OFFSET, "the hub still has the update of a void sum")
-                if reply.HasField("refusal") and reply.refusal.reason not in _SUM_IS_OVER:
-                    return reply
-
     def _training_of(self, submission: Submission) -> Training:
         token = submission.token
         shares_weight = Allowance.of_token(token, submission.plan).states_no_findings
@@ -214,66 +263,6 @@ class Submissions:
             shares_weight=shares_weight,
             has_no_findings=shares_weight and self._quota.states_no_findings(token, is_claimed=False),
         )
-
-    async def _hold(self, submission: Submission, training: Training, identity: tuple[object, ...]) -> HeldUpdate:
-        """Receive, filter and measure an update, and charge it if anything about it leaves before its sum."""
-        token = submission.token
-        header = submission.header
-        layout = await self._layout(header, submission.plan, submission.channel)
-        has_shared_noise = shared_noise.settings_of(submission.plan) is not None
-        if has_shared_noise:
-            await self._check_first_version(token, header)
-        raw = await self._store.receive(header, self._store.description(submission, "masked"), submission.context)
-        # Continues if the trainer disconnects, so that the file is deleted.
-        release, offer = await asyncio.shield(self._store.measure(submission, raw, layout, training))
-        if has_shared_noise:
-            return self._masking.hold(token, identity, offer, release, pb.Release(), {"round": header.round})
-        facts = await self._charge(submission, release, header.digest)
-        return self._masking.hold(token, identity, offer, release, _release_message(release, facts), facts)
-
-    async def _send_masked(self, submission: Submission, held: HeldUpdate, joined: Sum) -> pb.UpdateReply:
-        header = pb.UpdateHeader()
-        header.CopyFrom(submission.header)
-        facts = dict(held.facts)
-        if shared_noise.settings_of(submission.plan):
-            # Such a job has no filters, so the release is the trainer's file.
-            facts = await self._charge(submission, held.release, bytes.fromhex(held.release.digest))
-        header.release.CopyFrom(_release_message(held.release, facts))
-        header.digest = joined.id
-        header.nbytes = joined.vector.nbytes
-        facts["masked_with"] = {**joined.member.fingerprints}
-        if joined.record.abstaining:
-            facts["abstaining"] = [*joined.record.abstaining]
-        await self._record(submission, header, facts)
-        _hide_number_of_cases(header)
-        return await self._send(submission, header, facts, partial(masked_chunks, partial(held.masking.masked, joined)))
-
-    async def _submit_once(self, submission: Submission, description: Path) -> pb.UpdateReply:
-        """Filter an update and send it to the hub, reusing the results of an earlier try.
-
-        `description` is the JSON file that describes the filtered update. A stored update is not filtered again, and
-        one that the hub has acknowledged is not sent again.
-        """
-        receipt = description.with_suffix(".receipt")
-        if receipt.exists():
-            return pb.UpdateReply(receipt=pb.Receipt.FromString(receipt.read_bytes()))
-        release = await asyncio.to_thread(find_stored, description)
-        if release is None:
-            release = await self._make_release(submission, description)
-        file = update_file(description, release)
-        reply = await self._send_plain(submission, release, partial(file_chunks, file))
-        if reply.WhichOneof("body") == "receipt":
-            write_file(receipt, reply.receipt.SerializeToString())
-            file.unlink(missing_ok=True)
-        return reply
-
-    async def _make_release(self, submission: Submission, description: Path) -> Release:
-        """Receive the trainer's update, and store it filtered."""
-        header = submission.header
-        layout = await self._layout(header, submission.plan, submission.channel)
-        raw = await self._store.receive(header, description, submission.context)
-        # Continues if the trainer disconnects; it will submit the same update again.
-        return await asyncio.shield(self._store.filter(submission, raw, layout, description))
 
     async def _check_first_version(self, token: JobToken, header: pb.UpdateHeader) -> None:
         """Refuse a second, different update for the same round, in a job whose sites each add a share of the noise.
@@ -473,6 +462,16 @@ def _release_message(release: Release, facts: Mapping[str, JsonValue]) -> pb.Rel
         nbytes_in=cast("int", facts["nbytes_in"]),
         filter_seconds=release.seconds,
     )
+
+
+def _header_for_sum(header: pb.UpdateHeader, release: pb.Release, joined: Sum) -> pb.UpdateHeader:
+    """Return a copy of an update's header that describes its masked form in this sum."""
+    masked = pb.UpdateHeader()
+    masked.CopyFrom(header)
+    masked.release.CopyFrom(release)
+    masked.digest = joined.id
+    masked.nbytes = joined.vector.nbytes
+    return masked
 
 
 def _hide_number_of_cases(header: pb.UpdateHeader) -> None:
