@@ -3,64 +3,50 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import itertools
 import logging
-import math
-import os
 import time
 from collections.abc import Awaitable, Callable
 from dataclasses import asdict, dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import TypeVar
 
 import grpc
 
-from fedward.preparation import prepared_share
 from fedward_imaging.training.case_files import delete_lasting_cases
-from fedward_node.trainer.activity import Activity
 from fedward_node.trainer.alone import train_alone
+from fedward_node.trainer.attendance import REPORT_FAILURE_S, Attendance, cancel_tasks
 from fedward_node.trainer.case_chunks import detach_cases
 from fedward_node.trainer.cohort import CohortKeeper
 from fedward_node.trainer.downloads import download
 from fedward_node.trainer.evaluations import Evaluations, gain_summaries
-from fedward_node.trainer.gpu_usage import GpuUsage
 from fedward_node.trainer.handover import Handover
 from fedward_node.trainer.opt_outs import OptOutWatcher
-from fedward_node.trainer.program import Cases, ProgramProcess, Progress, Result, Task, UpdateFormat
+from fedward_node.trainer.program import Cases, ProgramProcess, Result, Task, UpdateFormat
 from fedward_node.trainer.session import (
     BACKOFF,
     FAULTS,
     Decision,
     GatewayClient,
     Instruction,
-    Session,
     decide,
     explain,
 )
 from fedward_node.trainer.state import State
 from fedward_node.trainer.task_runner import TaskRunner
-from fedward_node.trainer.throughput import WAITS_FOR_DATA, WAITS_FOR_DATA_WARNING, Throughput
 from fedward_protocol import job_token, logs
 from fedward_protocol.backoff import Backoff
-from fedward_protocol.datasets.patient_counts import count_messages
 from fedward_protocol.files import refusing_when_full, sync_file
 from fedward_protocol.logs import LogThrottle
 from fedward_protocol.pki import gateway_name
 from fedward_protocol.plan import Plan
 from fedward_protocol.privacy.loss import sampled_epsilon
-from fedward_protocol.quantities import CORE_TURNS
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.releases import SOFTWARE
-from fedward_protocol.rpc import SUPPORTED
 from fedward_protocol.wire import federation_pb2 as pb
 
-REPORT_FAILURE_S = 60.0
-"""How long a site that cannot take part tries to report this: longer than a hub takes to restart."""
 _CLOSING_S = 60.0
 """How long a hub may take after a round's deadline and grace period to send its next instruction."""
-_PREPARATION_POLL_S = 10.0
 _SLOWER_FOR_TASKS = 30
 """How many times longer the longest pause before repeating a task is than that before repeating a call.
 
@@ -150,19 +136,12 @@ class Agent:
             report = partial(self._retry, self._cohort.report)
             abandon = partial(self._retry, self._cohort.abandon)
             self._runner = TaskRunner(self._cohort.has_new_opt_outs, report, abandon)
-        self._throughput = Throughput()
-        self._gpu = GpuUsage()
-        self._absence_s = assignment.absence_s
-        self._activity = Activity(self._plan.rounds.deadline_s, takes_turns=CORE_TURNS in os.environ)
-        self._has_warned_of_waits = False
+        self._attendance = Attendance(
+            gateway, self._plan, self._job, self._site, assignment.state, assignment.absence_s, backoff
+        )
         self._max_samples = 0
         self._has_patient_budget = token.patient_budget is not None
-        self._session: Session
-        self._has_session = False
-        self._has_waited_for_gpu = asyncio.Event()
-        self._progress = pb.Progress(stage="wait", loss=math.nan)
-        self._waits_for_gpu = False
-        program.gpu_wait.report = self._note_gpu_wait
+        program.gpu_wait.report = self._attendance.note_gpu_wait
 
     async def run(self) -> None:
         """Start the program, connect, and follow the hub's instructions until the job is finished."""
@@ -172,7 +151,7 @@ class Agent:
             _log.error("cannot take part: %s", refused)
             await asyncio.to_thread(delete_lasting_cases)  # no program follows the opt-outs any longer
             if _leaves_job(refused):
-                await self._connect_to_leave(refused)
+                await self._attendance.connect_to_leave(refused)
             raise
         logged = asdict(cases)
         del logged["patients"]  # a log is no place for diagnoses
@@ -183,10 +162,10 @@ class Agent:
         if self._has_patient_budget:  # the gateway has no accountant for DP-SGD
             planned_epsilon = await asyncio.to_thread(sampled_epsilon, self._plan, cases.training)
 
-        self._session = self._open_session(cases, planned_epsilon or 0.0)
-        connection = asyncio.create_task(self._session.run())
+        self._attendance.open_session(cases, planned_epsilon or 0.0)
+        connection = asyncio.create_task(self._attendance.session.run())
         work = asyncio.create_task(self._follow_instructions())
-        measuring = asyncio.create_task(self._gpu.run())
+        measuring = asyncio.create_task(self._attendance.gpu.run())
         try:
             await asyncio.wait({connection, work}, return_when=asyncio.FIRST_COMPLETED)
             if not work.done():
@@ -200,82 +179,20 @@ class Agent:
                 _log.error("cannot take part any longer: %s", refused)
                 await asyncio.to_thread(delete_lasting_cases)
                 if _leaves_job(refused):
-                    self._session.leave(refused)
+                    self._attendance.session.leave(refused)
                     await asyncio.wait({connection}, timeout=REPORT_FAILURE_S)
                 raise
         finally:
-            await _cancel(work, connection, measuring)
-
-    async def _connect_to_leave(self, refused: RefusedError) -> None:
-        """Open a session only to report that this site cannot take part, so that the hub does not wait for it."""
-        self._session = self._open_session(Cases(0, 0, 0))
-        self._session.leave(refused)
-        connection = asyncio.create_task(self._session.run())
-        await asyncio.wait({connection}, timeout=REPORT_FAILURE_S)
-        await _cancel(connection)
+            await cancel_tasks(work, connection, measuring)
 
     async def _start_program(self) -> Cases:
         if self._cohort is not None:
             await self._retry(self._cohort.fetch)
-        reporting = asyncio.create_task(self._report_preparation())
+        reporting = asyncio.create_task(self._attendance.report_preparation())
         try:
             return await self._runner.start(self._program)
         finally:
-            await _cancel(reporting)
-
-    async def _report_preparation(self) -> None:
-        """Report that a long preparation advances, so that the first round or the test waits for this site."""
-        with contextlib.suppress(TimeoutError):
-            # A wait for the GPU is reported at once.
-            await asyncio.wait_for(self._has_waited_for_gpu.wait(), self._absence_s)
-        self._activity.begin("preparation")
-        self._session = self._open_session(Cases(0, 0, 0), is_preparing=True)
-        self._report(0, "wait")
-        connection = asyncio.create_task(self._session.run())
-        before = None
-        try:
-            while not connection.done():
-                share = prepared_share(self._folder / "program")
-                if before is None and share is not None:
-                    self._activity.note_wait()  # a program reports nothing before its first turn
-                elif share != before:
-                    self._activity.note()
-                before = share
-                await asyncio.wait({connection}, timeout=_PREPARATION_POLL_S)
-        finally:
-            self._activity.end()
-            await _cancel(connection)
-
-    def _open_session(self, cases: Cases, planned_epsilon: float = 0.0, *, is_preparing: bool = False) -> Session:
-        hello = pb.Hello(
-            job=self._job,
-            site=self._site,
-            versions=SUPPORTED,
-            software=SOFTWARE,
-            training_cases=cases.training,
-            validation_cases=cases.validation,
-            skipped_cases=cases.skipped,
-            set_aside_cases=cases.set_aside,
-            traits=cases.traits,
-            patients=count_messages(cases.patients),
-            dataset_patients=pb.DatasetPatients(**cases.dataset_patients),
-            planned_epsilon=planned_epsilon,
-            plan=self._plan.canonical(),
-            packs=True,
-            is_preparing=is_preparing,
-        )
-        self._has_session = True
-        return Session(self._gateway, hello, self._measurements, self._backoff, self._activity.advances)
-
-    def _measurements(self, stage: str) -> pb.Throughput:
-        measured = self._throughput.read(stage)
-        if self._gpu.uuid and not self._has_warned_of_waits and self._throughput.mostly_waits(measured):
-            self._has_warned_of_waits = True
-            _log.warning(WAITS_FOR_DATA_WARNING, extra={"ratio": round(measured.data_wait_ratio, 2)})
-            with contextlib.suppress(OSError):
-                (self._folder / WAITS_FOR_DATA).touch()
-        measured.MergeFrom(self._gpu.latest)
-        return measured
+            await cancel_tasks(reporting)
 
     async def _follow_instructions(self) -> None:
         """Carry out the hub's instructions until `Finish`. A new instruction cancels the work on the previous one."""
@@ -284,7 +201,7 @@ class Agent:
         receiving: asyncio.Task[Instruction] | None = None
         try:
             while not isinstance(current, pb.Finish):
-                receiving = asyncio.create_task(self._session.instructions.get())
+                receiving = asyncio.create_task(self._attendance.session.instructions.get())
                 awaited = {receiving, work} if work else {receiving}
                 await asyncio.wait(awaited, return_when=asyncio.FIRST_COMPLETED)
                 if work is not None and work.done():
@@ -292,13 +209,13 @@ class Agent:
                 instruction = await receiving
                 if instruction == current and work is not None and not work.done():
                     continue  # repeated after a reconnection
-                await _cancel(work)
+                await cancel_tasks(work)
                 current = instruction
                 work = asyncio.create_task(self._follow(instruction))
             await self._finish(current)
             _log.info("finished")
         finally:
-            await _cancel(work, receiving)
+            await cancel_tasks(work, receiving)
 
     async def _finish(self, finish: pb.Finish) -> None:
         """Send the site's local layers and scores for the final model to the gateway, which stores them.
@@ -351,20 +268,20 @@ class Agent:
         match instruction:
             case pb.Train():
                 if instruction.evaluate:
-                    self._activity.begin(instruction.SerializeToString(deterministic=True))
+                    self._attendance.activity.begin(instruction.SerializeToString(deterministic=True))
                 try:
                     await self._train(instruction)
                 finally:
-                    self._activity.end()
+                    self._attendance.activity.end()
             case pb.Evaluate():
                 score = self._test if instruction.test else self._evaluate
-                self._activity.begin(instruction.SerializeToString(deterministic=True))
+                self._attendance.activity.begin(instruction.SerializeToString(deterministic=True))
                 try:
-                    self._session.send(await score(instruction))
+                    self._attendance.session.send(await score(instruction))
                 finally:
-                    self._activity.end()
+                    self._attendance.activity.end()
             case pb.Wait():
-                self._report(0, "wait")
+                self._attendance.report(0, "wait")
 
     async def _train(self, instruction: pb.Train) -> None:
         """Train for a round and submit the update. One that was stored before a crash is submitted again instead."""
@@ -375,8 +292,8 @@ class Agent:
         header = stored if stored and self._is_current(stored, instruction) else await self._make_update(instruction)
         # The update may come from an earlier attempt that started from the same checkpoint.
         header.job.CopyFrom(self._job)
-        self._activity.end()
-        self._report(instruction.round, "submit")
+        self._attendance.activity.end()
+        self._attendance.report(instruction.round, "submit")
         path = self._state.update_path(instruction.round)
         cases = detach_cases(header.report)
         await self._retry(lambda token: self._gateway.submit(token, header, path, cases))
@@ -446,13 +363,13 @@ class Agent:
         return header
 
     def _is_filtered(self) -> bool:
-        return bool(self._plan.privacy.filters) or self._session.welcome.filtered
+        return bool(self._plan.privacy.filters) or self._attendance.session.welcome.filtered
 
     def _update_format(self) -> UpdateFormat:
         # Filters and masks need exact values; the gateway encodes the update afterwards.
         is_rewritten = self._is_filtered() or self._plan.aggregation.is_secure
         encoding = "fp32" if is_rewritten else self._plan.transport.encoding
-        return UpdateFormat(encoding, self._session.welcome.packs)
+        return UpdateFormat(encoding, self._attendance.session.welcome.packs)
 
     async def _evaluate(self, instruction: pb.Evaluate) -> pb.Evaluation:
         ref = instruction.model
@@ -501,9 +418,9 @@ class Agent:
             _log.warning("training alone is skipped: it needs test scores from fedward.per_case() or classification()")
             return
         model = await self._fetch(initial, test.round)
-        self._report(test.round, "evaluate")
+        self._attendance.report(test.round, "evaluate")
         alone = await train_alone(
-            self._program, self._plan, model, self._folder, lambda _: self._activity.note(), self._runner
+            self._program, self._plan, model, self._folder, lambda _: self._attendance.activity.note(), self._runner
         )
         # If an opt-out has erased the test meanwhile, storing it would bring that patient's scores back.
         if alone and self._evaluations.test(test.model_digest) is not None:
@@ -524,46 +441,18 @@ class Agent:
         return evaluation
 
     async def _run(self, task: Task) -> Result:
-        def report(progress: Progress) -> None:
-            if progress.stage == "wait":
-                self._activity.note_wait()
-                self._report(task.round, "wait")
-                return
-            self._throughput.add(progress.cases, progress.data_wait, progress.amp_scale)
-            self._gpu.uuid = progress.gpu_uuid
-            if task.output is not None and progress.stage == "train":
-                self._activity.end()  # validation and label check extend a round's deadline, but training does not
-            self._report(task.round, progress.stage, progress.fraction, progress.loss)
-
-        self._report(task.round, "evaluate" if task.evaluates else "train")
-        return await self._runner.run(self._program, task, report)
+        self._attendance.report(task.round, "evaluate" if task.evaluates else "train")
+        return await self._runner.run(self._program, task, partial(self._attendance.report_task, task))
 
     async def _fetch(self, ref: pb.ModelRef, round_number: int) -> Path:
         path = self._state.model_path(ref.digest)
-        self._report(round_number, "fetch")
+        self._attendance.report(round_number, "fetch")
 
         async def fetch(wanted: pb.ModelRef, file: Path) -> None:
             await self._retry(lambda token: self._gateway.fetch(token, self._job, wanted, file))
 
         await download(ref, path, self._plan.transport.encoding, fetch)
         return path
-
-    def _report(self, round_number: int, stage: str, fraction: float = 0.0, loss: float = float("nan")) -> None:
-        self._activity.note()
-        self._progress = pb.Progress(round=round_number, stage=stage, fraction=fraction, loss=loss)
-        self._send_progress()
-
-    def _note_gpu_wait(self, is_waiting: bool) -> None:
-        self._waits_for_gpu = is_waiting
-        self._has_waited_for_gpu.set()
-        if self._has_session:
-            self._send_progress()
-
-    def _send_progress(self) -> None:
-        progress = self._progress
-        if self._waits_for_gpu:
-            progress = pb.Progress(round=progress.round, stage="wait", loss=math.nan, waits_for_gpu=True)
-        self._session.report(progress)
 
     async def _retry(self, attempt: Callable[[bytes], Awaitable[T]]) -> T:
         """Call the function `attempt` with the current job token until it succeeds, or a retry would not help."""
@@ -608,11 +497,3 @@ def _may_resume(error: BaseException | None) -> bool:
     if not isinstance(error, RefusedError):
         return True
     return error.reason in (Reason.OLD_ATTEMPT, Reason.JOB_TOKEN_EXPIRED)
-
-
-async def _cancel(*tasks: asyncio.Task[Any] | None) -> None:
-    """Cancel tasks and wait until they have ended."""
-    running = [task for task in tasks if task is not None]
-    for task in running:
-        task.cancel()
-    await asyncio.gather(*running, return_exceptions=True)
