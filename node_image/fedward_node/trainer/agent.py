@@ -1,4 +1,7 @@
-"""The trainer agent: receives instructions, runs the training program and submits its updates."""
+"""The trainer agent: receives instructions, runs the training program and submits its updates.
+
+`Agent.train_round` shows the trainer's part of a round.
+"""
 
 from __future__ import annotations
 
@@ -270,7 +273,7 @@ class Agent:
                 if instruction.evaluate:
                     self._attendance.activity.begin(instruction.SerializeToString(deterministic=True))
                 try:
-                    await self._train(instruction)
+                    await self.train_round(instruction)
                 finally:
                     self._attendance.activity.end()
             case pb.Evaluate():
@@ -283,40 +286,31 @@ class Agent:
             case pb.Wait():
                 self._attendance.report(0, "wait")
 
-    async def _train(self, instruction: pb.Train) -> None:
-        """Train for a round and submit the update. One that was stored before a crash is submitted again instead."""
+    async def train_round(self, instruction: pb.Train) -> None:
+        """Do the trainer's part of a round, from the hub's instruction to the submission of the update."""
         logs.about(round=instruction.round)
         _log.info("round begins", extra={"model": instruction.model.digest.hex()[:12]})
         self._state.tidy(instruction.round)
+
+        # 1. An update that was stored before a crash is submitted again, without training.
         stored = await asyncio.to_thread(self._state.update, instruction.round, instruction.model.digest)
-        header = stored if stored and self._is_current(stored, instruction) else await self._make_update(instruction)
-        # The update may come from an earlier attempt that started from the same checkpoint.
-        header.job.CopyFrom(self._job)
-        self._attendance.activity.end()
-        self._attendance.report(instruction.round, "submit")
-        path = self._state.update_path(instruction.round)
-        cases = detach_cases(header.report)
-        await self._retry(lambda token: self._gateway.submit(token, header, path, cases))
+        if stored is not None and self._is_current(stored, instruction):
+            await self._submit(stored, instruction.round)
+            return
 
-    def _is_current(self, stored: pb.UpdateHeader, instruction: pb.Train) -> bool:
-        if stored.rejections < instruction.rejections:
-            return False  # the hub has refused it, and the hospital may have repaired the cause since
-        # The gateway records a secure sum with the present cases, to decide whether it can be repeated.
-        return stored.cohort in ("", self._training_digest())
-
-    def _training_digest(self) -> str:
-        return self._cohort.training_digest if self._cohort and self._plan.aggregation.is_secure else ""
-
-    async def _make_update(self, instruction: pb.Train) -> pb.UpdateHeader:
-        """Fetch the model, have the program validate and train it, and store the update with its header."""
+        # 2. Download the global model through the gateway.
         started = time.monotonic()
         model = await self._fetch(instruction.model, instruction.round)
         fetch_s = time.monotonic() - started
 
+        # 3. Have the training program validate that model if the hub asks, then train it and write the update.
         is_sample = self._plan.compares_on_samples
         evaluation = await self._stored_evaluation(instruction.model, is_sample)
         draft = self._state.trained_path
         self._state.forget_update(instruction.round)
+        # Filters and secure aggregation need exact values; the gateway encodes the update afterwards.
+        is_rewritten = self._is_filtered() or self._plan.aggregation.is_secure
+        encoding = "fp32" if is_rewritten else self._plan.transport.encoding
         task = Task(
             round=instruction.round,
             model=model,
@@ -324,7 +318,7 @@ class Agent:
             evaluates=instruction.evaluate and evaluation is None,
             contributed_round=instruction.contributed_round,
             best_round=instruction.best_round,
-            update_format=self._update_format(),
+            update_format=UpdateFormat(encoding, self._attendance.session.welcome.packs),
             scores_sample=is_sample,
             was_absent=instruction.lacks_site,
         )
@@ -332,6 +326,7 @@ class Agent:
         if task.evaluates:
             evaluation = await self._store_evaluation(instruction.model, result, is_sample)
 
+        # 4. Store the update with its header, so that a restart finds it in step 1.
         written = result.output
         assert written is not None, "a task that trains has an output"
         if result.epsilon or self._plan.training.differential_privacy or self._is_filtered():
@@ -360,16 +355,31 @@ class Agent:
         self._state.store_update(header)
         facts = {"samples": result.samples, "nbytes": written.nbytes, "seconds": round(result.train_s, 3)}
         _log.info("update is ready", extra=facts)
-        return header
+
+        # 5. Submit it to the gateway, which has the keys and does all of secure aggregation. In such a job the call
+        # stays open until the hub's next instruction cancels it, because a void sum needs the update again.
+        await self._submit(header, instruction.round)
+
+    async def _submit(self, header: pb.UpdateHeader, round_number: int) -> None:
+        # The update may come from an earlier attempt that started from the same checkpoint.
+        header.job.CopyFrom(self._job)
+        self._attendance.activity.end()
+        self._attendance.report(round_number, "submit")
+        path = self._state.update_path(round_number)
+        cases = detach_cases(header.report)
+        await self._retry(lambda token: self._gateway.submit(token, header, path, cases))
+
+    def _is_current(self, stored: pb.UpdateHeader, instruction: pb.Train) -> bool:
+        if stored.rejections < instruction.rejections:
+            return False  # the hub has refused it, and the hospital may have repaired the cause since
+        # The gateway records a secure sum with the present cases, to decide whether it can be repeated.
+        return stored.cohort in ("", self._training_digest())
+
+    def _training_digest(self) -> str:
+        return self._cohort.training_digest if self._cohort and self._plan.aggregation.is_secure else ""
 
     def _is_filtered(self) -> bool:
         return bool(self._plan.privacy.filters) or self._attendance.session.welcome.filtered
-
-    def _update_format(self) -> UpdateFormat:
-        # Filters and masks need exact values; the gateway encodes the update afterwards.
-        is_rewritten = self._is_filtered() or self._plan.aggregation.is_secure
-        encoding = "fp32" if is_rewritten else self._plan.transport.encoding
-        return UpdateFormat(encoding, self._attendance.session.welcome.packs)
 
     async def _evaluate(self, instruction: pb.Evaluate) -> pb.Evaluation:
         ref = instruction.model
