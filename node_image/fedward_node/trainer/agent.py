@@ -27,15 +27,7 @@ from fedward_node.trainer.evaluations import Evaluations, gain_summaries
 from fedward_node.trainer.handover import Handover
 from fedward_node.trainer.opt_outs import OptOutWatcher
 from fedward_node.trainer.program import Cases, ProgramProcess, Result, Task, UpdateFormat
-from fedward_node.trainer.session import (
-    BACKOFF,
-    FAULTS,
-    Decision,
-    GatewayClient,
-    Instruction,
-    decide,
-    explain,
-)
+from fedward_node.trainer.session import BACKOFF, FAULTS, Decision, GatewayClient, Instruction, decide, explain
 from fedward_node.trainer.state import State
 from fedward_node.trainer.task_runner import TaskRunner
 from fedward_protocol import job_token, logs

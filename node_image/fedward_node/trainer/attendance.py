@@ -14,10 +14,7 @@ from fedward.preparation import prepared_share
 from fedward_node.trainer.activity import Activity
 from fedward_node.trainer.gpu_usage import GpuUsage
 from fedward_node.trainer.program import Cases, Progress, Task
-from fedward_node.trainer.session import (
-    GatewayClient,
-    Session,
-)
+from fedward_node.trainer.session import GatewayClient, Session
 from fedward_node.trainer.throughput import WAITS_FOR_DATA, WAITS_FOR_DATA_WARNING, Throughput
 from fedward_protocol.backoff import Backoff
 from fedward_protocol.datasets.patient_counts import count_messages

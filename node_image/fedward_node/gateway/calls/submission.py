@@ -49,12 +49,7 @@ from fedward_protocol.privacy import shared_noise
 from fedward_protocol.privacy.composition import round_cost
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.splits import Split
-from fedward_protocol.tensors import (
-    Compression,
-    Layout,
-    chunk_data,
-    header_nbytes,
-)
+from fedward_protocol.tensors import Compression, Layout, chunk_data, header_nbytes
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_protocol.wire.federation_pb2_grpc import FederationStub
 

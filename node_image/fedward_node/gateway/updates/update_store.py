@@ -21,9 +21,7 @@ from fedward_node.gateway.updates.offers import Offer, Training
 from fedward_node.gateway.updates.receiving import IncomingUpdate, Submission, SubmitContext
 from fedward_protocol.encodings.updates import open_update
 from fedward_protocol.files import digest_file, write_file
-from fedward_protocol.tensors import (
-    Layout,
-)
+from fedward_protocol.tensors import Layout
 from fedward_protocol.wire import federation_pb2 as pb
 
 _RELEASE = TypeAdapter(Release)
