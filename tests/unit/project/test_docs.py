@@ -188,12 +188,15 @@ def test_the_index_and_the_menu_list_every_page():
     assert pages - set(menu.split()) == set()
 
 
-def test_the_files_of_the_tour_through_one_round_exist():
+def test_the_files_and_functions_of_the_tour_through_one_round_exist():
     _, _, rest = (ROOT / "CONTRIBUTING.md").read_text("utf-8").partition("### Read the source code")
     tour, _, _ = rest.partition("\n## ")
     paths = re.findall(r"`([\w/]+\.py)`", tour)
-    assert len(paths) > 20
     assert [path for path in paths if not (ROOT / path).is_file()] == []
+
+    functions = re.findall(r"^\| `(?:\w+\.)?(\w+)` \| `([\w/]+\.py)`", tour, re.MULTILINE)
+    assert len(functions) == 3
+    assert [name for name, path in functions if f"def {name}(" not in (ROOT / path).read_text("utf-8")] == []
 
 
 def test_every_policy_in_the_documentation_is_valid():
