@@ -88,9 +88,14 @@ def anchors(page):
     return given | set(re.findall(r'<a id="([^"]+)">', page.read_text(encoding="utf-8")))
 
 
+def prose(page):
+    """Return a page's text without its code."""
+    return re.sub(r"^```.*?^```|`[^`\n]*`", "", page.read_text(encoding="utf-8"), flags=re.MULTILINE | re.DOTALL)
+
+
 def links(page):
     """Yield what a page links to inside the project."""
-    text = re.sub(r"^```.*?^```|`[^`\n]*`", "", page.read_text(encoding="utf-8"), flags=re.MULTILINE | re.DOTALL)
+    text = prose(page)
     targets = re.findall(r"\]\(([^)\s]+)\)", text) + re.findall(r'(?:src|href)="([^"]+)"', text)
     yield from (target for target in targets if "://" not in target and not target.startswith("mailto:"))
 
@@ -157,6 +162,12 @@ def test_no_reason_has_two_headings():
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 def test_every_link_has_a_target(page):
     assert [link for link in links(page) if not has_target(link, page)] == []
+
+
+def test_no_page_calls_secure_aggregation_masking():
+    masking = re.compile(r"\b(?:masked|masking|unmask\w*|under masks)\b", re.IGNORECASE)
+    found = [f"{page.relative_to(ROOT)}: {word}" for page in PAGES for word in masking.findall(prose(page))]
+    assert found == [], 'a mask is a label map, so write "secure aggregation"'
 
 
 def test_the_links_in_messages_and_charts_have_a_target():
