@@ -321,6 +321,25 @@ def test_the_private_example_reports_its_epsilon_also_for_added_rounds(run, tmp_
         assert record["reported_epsilon"] == pytest.approx(expected, rel=0.01)
 
 
+COUNTING = """
+import numpy as np
+model = {"files": np.zeros(1, "f4")}
+def train(model, files): model["files"] += len(files)
+def evaluate(model, files): return float(model["files"][0]) / 100
+"""
+
+
+def test_the_readmes_script_trains_on_four_fifths_of_the_patients(tmp_path, monkeypatch):
+    (tmp_path / "data/lesion").mkdir(parents=True)
+    for number in range(25):
+        Image.new("L", (8, 8), number).save(tmp_path / f"data/lesion/P{number}.png")
+    (code,) = tutorials.blocks("python", "../README.md", "Bring your own script")
+    (tmp_path / "train.py").write_text(COUNTING + code)
+    monkeypatch.setenv("FEDWARD_DATA", str(tmp_path / "data"))
+
+    assert "round 2/2: accuracy 0.2\n" in tutorials.run(["python train.py"], tmp_path)
+
+
 def test_the_page_documents_every_attribute_of_a_task():
     attributes = re.findall(r"^ +([a-z]\w*):", Task.__doc__ or "", re.MULTILINE)
     public = {*attributes, *(name for name in vars(Task) if name[0] != "_")}

@@ -7,6 +7,7 @@ from importlib.metadata import packages_distributions
 from pathlib import Path
 
 import pytest
+from tests.process.in_process import fedward
 
 from fedward_cli.folders.bundles import write_files
 from fedward_cli.jobs.loading import load_job
@@ -82,8 +83,8 @@ open(HERE / "conf" / "a.yaml")
     assert b"include" not in saved().canonical()
     (download,) = warnings_in(save(files, "--include=conf", f"--set=image=example.org/own@sha256:{'0' * 64}"))
     assert "outside /tmp" in download
-    page, _, anchor = download.rpartition(" ")[2].partition("#")
-    assert f"## {anchor.replace('-', ' ')}\n" in (ROOT / page).read_text().lower()
+    _, *arguments = download.split("`")[1].split()
+    assert fedward(*arguments).startswith("## Add dependencies")
 
 
 def test_the_trainers_modules_are_those_of_its_lock():
