@@ -44,6 +44,7 @@ from fedward_cli.terminal.cautions import finding_line, findings
 from fedward_cli.terminal.notebook import as_html
 from fedward_cli.terminal.view import FewLines, Lines, RecordingView, View
 from fedward_imaging.progress import ProgressLines, watched
+from fedward_protocol.findings import comparison_warning
 
 __all__ = [
     "ComparedScore",
@@ -175,7 +176,7 @@ class Comparison:
         return as_html(self._summary(), printed)
 
     def _cautions(self) -> Iterator[str]:
-        yield from (f"warning: {warning}" for warning in self.warnings)
+        yield from (comparison_warning(warning).line() for warning in self.warnings)
         yield from (f"note: {change}" for change in self.changes)
 
     def _summary(self) -> Iterator[str | Table]:
@@ -412,7 +413,7 @@ def compare(
         causes = [f"{training}: {cause}" for training, cause in outcome.failures.items()]
         raise ComparisonFailedError(comparison, [*causes, *paired.warnings])
     for warning in (*compared.closing_warnings, *paired.warnings):
-        new_view().say(f"warning: {warning}")
+        new_view().say(comparison_warning(warning).line())
     for note in (*compared.changes, *notes_on(paired)):
         new_view().say(f"note: {note}")
     return replace(comparison, _has_printed_cautions=not quiet)

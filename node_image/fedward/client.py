@@ -104,7 +104,7 @@ def _check_unexchanged(model: Model, current: Job) -> UnexchangedTensors:
         return UnexchangedTensors()
     unexchanged = find_unexchanged(model, current.weights)
     for warning in unexchanged.warnings():
-        sys.stderr.write(f"warning: {warning}\n")
+        sys.stderr.write(f"{warning.line()}\n")
     return unexchanged
 
 

@@ -14,6 +14,7 @@ from fedward.named_weights import Rearranged, rearrange
 from fedward.weights import read_integers, read_weights, without_wrapper
 from fedward_protocol import plan as plans
 from fedward_protocol.classifier import HEAD_TENSORS, SOLVER
+from fedward_protocol.findings import Finding
 from fedward_protocol.linear_head import with_rounded_statistics
 from fedward_protocol.profiles import PROFILES, SCAN_PROFILE
 from fedward_protocol.reasons import Reason, RefusedError
@@ -55,7 +56,8 @@ def load_initial(model: Model, path: Path, plan: Mapping[str, Any]) -> list[str]
         untrained[name] = f"{name} is {own[name].shape} in the model and {found[name].shape} in model.initial"
     _check_trained(untrained, plan)
     if left_out:
-        sys.stderr.write(f"warning: {describe_left_out(left_out)}\n")
+        warning = Finding(code="TensorsLeftOut", message=describe_left_out(left_out))
+        sys.stderr.write(f"{warning.line()}\n")
     weights = found | {name: own[name] for name in left_out} | profiles
     # A job that trains votes again, perhaps on other regions. One that only evaluates must score the same model.
     if found_votes is not None and not plan["rounds"]["count"]:

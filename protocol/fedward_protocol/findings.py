@@ -5,7 +5,8 @@ To add a warning:
 1. Give its code a row in `Code`, with a sentence if it is about a dataset. Only that code and a count leave a site.
 2. Make a `Finding` where the fact is found. About a dataset, use `finding_about`, whose `SiteFinding` keeps the names
    of cases and files apart. About a job's settings, use `doubt`.
-3. Add the code to docs/reference/troubleshooting.md.
+3. Print it with `View.warn`, or make its text for the terminal with `Finding.line`.
+4. If users see the code, add it to docs/reference/troubleshooting.md.
 
 Decide by a finding's code and its marks, and never by its words.
 """
@@ -179,6 +180,11 @@ class Code(StrEnum):
     DATA_CHANGED = "DataChanged"
     NOT_EVALUATED = "NotEvaluated"
     SETTINGS_DOUBTFUL = "SettingsDoubtful"
+    FROZEN_TENSORS_CHANGED = "FrozenTensorsChanged"
+
+    # Only printed by the command.
+    MEMORY_SHORT = "MemoryShort"
+    COMPARISON_LIMITED = "ComparisonLimited"
 
 
 SENTENCES: Mapping[str, str] = {code: code.sentence for code in Code if code.sentence}
@@ -186,7 +192,10 @@ SENTENCES: Mapping[str, str] = {code: code.sentence for code in Code if code.sen
 
 
 class Finding(Record):
-    """An error, a warning or a note. It names no case and no file, because logs and reports are passed on."""
+    """An error, a warning or a note.
+
+    Unless it is only printed, it names no case and no file, because logs and reports are passed on.
+    """
 
     code: str
     severity: Severity = "warning"
@@ -231,6 +240,10 @@ class Finding(Record):
         separator = " " if self.message.endswith(".") else "; "
         return separator.join(filter(None, (self.message, self.remedy)))
 
+    def line(self, text: str = "") -> str:
+        """Return the finding as the terminal shows it, after its severity. A `text` replaces the finding's own."""
+        return f"{self.severity}: {text or self}"
+
     def __str__(self) -> str:
         return f"{self.where}: {self.text}" if self.sites else self.text
 
@@ -238,6 +251,11 @@ class Finding(Record):
 def doubt(statement: str, remedy: str = "") -> Finding:
     """Return a warning about a job's settings, with which it runs, but perhaps not as meant."""
     return Finding(code=Code.SETTINGS_DOUBTFUL, message=statement, remedy=remedy)
+
+
+def comparison_warning(statement: str, remedy: str = "") -> Finding:
+    """Return a warning that a comparison of runs or folds leaves something out, or may mislead."""
+    return Finding(code=Code.COMPARISON_LIMITED, message=statement, remedy=remedy)
 
 
 @dataclass(frozen=True, slots=True)

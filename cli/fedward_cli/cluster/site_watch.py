@@ -14,6 +14,7 @@ from fedward_operator import conditions, reasons
 from fedward_operator.api.statuses import conditions_of, status_of_site_job
 from fedward_operator.diagnosis import has_ended_at_hub, retry_command
 from fedward_operator.manifests import Manifest
+from fedward_protocol.findings import Finding
 from fedward_protocol.reasons import Reason
 
 
@@ -92,6 +93,6 @@ def _announcements(site_job: Manifest) -> Iterator[tuple[str, str]]:
     if running.get("reason") == reasons.APPROVAL_PENDING:
         yield reasons.APPROVAL_PENDING, f"to decide, run: fedward review {metadata['name']} -n {metadata['namespace']}"
     if shortage := status_of_site_job(site_job).get("disk", {}).get("shortage"):
-        yield Reason.CACHE_TOO_SMALL.value, f"warning: {shortage}"
+        yield Reason.CACHE_TOO_SMALL.value, Finding(code=Reason.CACHE_TOO_SMALL, message=shortage).line()
     if command := retry_command(site_job):
         yield reasons.FAILED, f"once the cause is fixed, run: {command}"

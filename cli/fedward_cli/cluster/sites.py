@@ -32,6 +32,7 @@ from fedward_operator.kube.kinds import FEDERATED_SITE, SERVICE_ACCOUNT
 from fedward_operator.manifests import Manifest
 from fedward_operator.naming import INVITATION, MEMBER, STANDBY
 from fedward_operator.site.tokens import read_token
+from fedward_protocol.findings import Finding
 
 _TOKEN_SECRET = "kubernetes.io/service-account-token"  # noqa: S105 the type of a Secret
 _NEW_KIND_S = 30.0
@@ -49,7 +50,7 @@ class Invitation:
         ca: CA of the hub's API server, PEM.
         token: One-time secret.
         is_manual: A person at the hub has to approve the site.
-        warning: A message if the API server shortened the token's lifetime, or refused the standby token.
+        warning: Set if the API server shortened the token's lifetime, or refused the standby token.
     """
 
     site: str
@@ -59,7 +60,7 @@ class Invitation:
     token: str
     expires: str
     is_manual: bool
-    warning: str | None = None
+    warning: Finding | None = None
 
     def values(self) -> str:
         """Return the values file for the site's chart."""
@@ -173,18 +174,19 @@ def _lifetime(expires: str) -> timedelta:
     return lifetime
 
 
-def shortened(token: str, requested: timedelta) -> str | None:
+def shortened(token: str, requested: timedelta) -> Finding | None:
     """Return a warning if the hub's API server gave a token less than the requested lifetime, as EKS and GKE do."""
     validity, _, _ = read_token(token)
     lifetime = validity.ends - validity.begins
     if lifetime >= requested:
         return None
     hour = timedelta(hours=1)
-    return (
+    message = (
         f"the hub's API server limits tokens to {lifetime / hour:g} hours. Invitations expire that early, and a site "
         f"without a standby token that cannot reach the hub for more than {validity.reserve // hour} hours may need "
         "a new one"
     )
+    return Finding(code="TokensShortened", message=message)
 
 
 def rights(site: str) -> list[Manifest]:
@@ -193,7 +195,7 @@ def rights(site: str) -> list[Manifest]:
     return list(yaml.safe_load_all(text.replace("SITE", site)))
 
 
-def grant_rights(site: str, run: Kubectl = kubectl) -> str | None:
+def grant_rights(site: str, run: Kubectl = kubectl) -> Finding | None:
     """Create or update the namespace, roles and standby ServiceAccount that a site needs at the hub.
 
     The standby account has a token that does not expire, with which the site can renew its ordinary token after a long
@@ -217,7 +219,8 @@ def grant_rights(site: str, run: Kubectl = kubectl) -> str | None:
     try:
         apply(run, [secret])
     except ClusterError as error:  # some clusters forbid such Secrets
-        return f"{site} has no standby token, so it may need a new invitation after a long outage: {error}"
+        message = f"{site} has no standby token, so it may need a new invitation after a long outage: {error}"
+        return Finding(code="StandbyTokenRefused", message=message)
     return None
 
 

@@ -14,7 +14,7 @@ from fedward_operator.api.typed_dicts import FederatedJobStatusDict
 from fedward_operator.diagnosis import printable
 from fedward_operator.manifests import Manifest
 from fedward_operator.reasons import GPU_NEEDED, SETTINGS_DOUBTFUL, WARNINGS_FOUND
-from fedward_protocol.findings import SENTENCES
+from fedward_protocol.findings import SENTENCES, Finding
 from fedward_protocol.manual import manual_command
 from fedward_protocol.scores.presence import may_be_mixed
 
@@ -129,9 +129,9 @@ def hub_warnings(status: FederatedJobStatusDict) -> Iterator[tuple[str, str]]:
         has_unusual_updates = condition["type"] == "UpdatesDoubtful" and condition["status"] == "True"
         if reason in (SETTINGS_DOUBTFUL, GPU_NEEDED) or has_unusual_updates:
             # Two conditions can have the same reason.
-            yield f"{condition['type']} {reason}", f"warning: {message}"
+            yield f"{condition['type']} {reason}", Finding(code=reason, message=message).line()
         elif reason == WARNINGS_FOUND:
             codes = [record["code"] for record in status.get("dataWarnings") or ()]
             meanings = [f"{code} means that {SENTENCES[code]}" for code in codes if code in SENTENCES]
             parts = [message, *meanings, f"`{manual_command('docs/reference/troubleshooting.md')}` says what to check"]
-            yield reason, f"warning: the sites' data: {'; '.join(parts)}"
+            yield reason, Finding(code=reason, message=f"the sites' data: {'; '.join(parts)}").line()

@@ -210,7 +210,7 @@ def invite(
         if readmit or display_name or approval:
             raise InputError("--rights-only: changes nothing else; leave out --readmit, --display-name and --approval")
         warning = grant_rights(site)
-        typer.echo(f"warning: {warning}" if warning else f"The rights of {site} are up to date.", err=True)
+        typer.echo(warning.line() if warning else f"The rights of {site} are up to date.", err=True)
         return
     invitation = invite(site, namespace, expires, display_name, approval, end_membership=yes, readmit=readmit)
     print_secret(invitation.values())
@@ -220,7 +220,7 @@ def invite(
         f"  helm install fedward-site charts/fedward-site -n fedward --create-namespace -f {site}.yaml -f data.yaml",
         f"The hospital writes data.yaml, with its registry and policy; see `{guide}`.",
         *([f"Then approve it here: fedward approve site {site}"] if invitation.is_manual else []),
-        *([f"warning: {invitation.warning}"] if invitation.warning else []),
+        *([invitation.warning.line()] if invitation.warning else []),
     ]
     typer.echo("\n".join(notes), err=True)
 
@@ -287,11 +287,12 @@ def _short_review(site_job: dict[str, Any]) -> str:
     from fedward_cli.cluster.kubectl import ClusterError
     from fedward_cli.study import pages, subject
     from fedward_cli.study.review import review
+    from fedward_protocol.findings import Finding
 
     try:
         return pages.as_text(review(subject.of_site_job(site_job)), is_short=True)
     except ClusterError as error:  # the site may be of a newer release than this command
-        return f"warning: there is no review: {pages.plain(error)}"
+        return Finding(code="ReviewUnavailable", message=f"there is no review: {pages.plain(error)}").line()
 
 
 def confirm(question: str, yes: bool) -> None:

@@ -106,6 +106,7 @@ def compare(
     from fedward_cli.local.run import run_training
     from fedward_cli.report.paired.tables import notes_on, summary_lines, tables_of
     from fedward_cli.terminal.cautions import finding_line
+    from fedward_protocol.findings import comparison_warning
 
     request = Request(
         source,
@@ -133,7 +134,7 @@ def compare(
     for note in (*compared.changes, *notes_on(paired)):
         print_note(note)
     for warning in (*compared.closing_warnings, *paired.warnings):
-        warn(f"warning: {warning}")
+        warn(comparison_warning(warning).line())
     for finding in bias_notes(outcome.completed):
         warn(finding_line(finding))
     for training, cause in outcome.failures.items():

@@ -48,10 +48,12 @@ def models(
         return
     from fedward_cli.models.listing import show_models
     from fedward_cli.models.stores import open_store
+    from fedward_protocol.findings import Finding
 
     listing = open_store(namespace, folder).listing()
     for name in listing.unreadable:
-        warn(f"warning: the receipt in models/{name} is damaged, or from a newer Fedward; restore it, or upgrade")
+        message = f"the receipt in models/{name} is damaged, or from a newer Fedward"
+        warn(Finding(code="ReceiptUnreadable", message=message, remedy="restore it, or upgrade").line())
     if as_json:
         typer.echo(listing.model_dump_json(by_alias=True, indent=2))
     elif listing.models:
@@ -82,6 +84,7 @@ def get(
     from fedward_cli.models.stores import open_store
     from fedward_cli.models.summary import describe
     from fedward_cli.report.label_check import write_page
+    from fedward_protocol.findings import Finding
     from fedward_protocol.kept_models import LABELS, LOCAL
 
     store = open_store(namespace, folder)
@@ -90,10 +93,13 @@ def get(
     write_page(out / LABELS, read_plan(out), receipt.site, out)
     typer.echo(printable("\n".join(describe(receipt, out))))
     if weights and is_stripped_copy(weights, receipt):
-        warn(
-            f"warning: {weights} is intact and names this model as its original, but only the researcher's word shows "
-            "that it has the weights that this site scored; to rule out other weights, ask for `fedward models resend`"
+        unproven = Finding(
+            code="OriginalUnproven",
+            message=f"{weights} is intact and names this model as its original, but only the researcher's word shows "
+            "that it has the weights that this site scored",
+            remedy="to rule out other weights, ask for `fedward models resend`",
         )
+        warn(unproven.line())
     if receipt.needs_local and LOCAL not in receipt.files:
         warn("error: the model is incomplete: the trainer has not handed over its values of model.local; see its log")
         raise typer.Exit(FAILED)
@@ -113,7 +119,7 @@ def export(
     export_bundle(model, out)
     typer.echo(printable(f"wrote {out}"))
     if disclosure := disclosure_warning(out / WEIGHTS):
-        warn(f"warning: {disclosure}")
+        warn(disclosure.line())
     if (out / "load.py").exists():
         script = shlex.quote(str(out / "load.py"))
         typer.echo(printable(f"MONAI's tools read models/model.pt; write it with: python {script}"))

@@ -263,7 +263,7 @@ def _save(job: JobFile, file: Path, *, has_own_policies: bool) -> None:
     configured = configure_job(job, warn, runs_here=False) if has_own_policies else configure_for_hub(job, warn)
     typer.echo(save_job(configured, file))
     for warning in cluster_warnings(job):
-        warn(f"warning: {warning}")
+        warn(warning.line())
 
 
 def _summarise(result: Result, folder: Path, printed: list[Finding]) -> int:

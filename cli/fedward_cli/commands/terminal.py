@@ -41,7 +41,10 @@ def print_secret(text: str) -> None:
     except io.UnsupportedOperation:
         pass  # a program has replaced the standard output by a buffer
     except OSError as error:
-        warn(f"warning: the file could not be made private ({error.strerror}); check who can read it")
+        from fedward_protocol.findings import Finding
+
+        message = f"the file could not be made private ({error.strerror})"
+        warn(Finding(code="FileNotPrivate", message=message, remedy="check who can read it").line())
     typer.echo(text, nl=False)
 
 

@@ -26,6 +26,7 @@ from fedward_import.importing.report import CannotImportError, ImportReport, Pro
 from fedward_import.importing.run import import_dicom, preview
 from fedward_import.importing.sources import export_of, list_sources
 from fedward_import.importing.state import DOWNLOADS, check_places, default_state
+from fedward_protocol.findings import Finding
 
 
 @dataclass(frozen=True, slots=True)
@@ -166,4 +167,5 @@ def _check_http_password(origin: Origin, state: Path) -> None:
         if origin.dataset is None or not is_begun_by_earlier_release(state, origin.dataset):
             raise CannotImportError(f"the password from .netrc would travel unencrypted; {remedy}")
         remedy += ", which a new dataset needs"
-    typer.echo(f"warning: the password from .netrc and the scans travel unencrypted; {remedy}", err=True)
+    message = "the password from .netrc and the scans travel unencrypted"
+    typer.echo(Finding(code="PasswordUnencrypted", message=message, remedy=remedy).line(), err=True)

@@ -46,6 +46,7 @@ from fedward_operator.hub.split_choice import choose_split
 from fedward_operator.hub.withheld_scores import describe_lack
 from fedward_protocol.datasets.classes import ABSENT, PRESENT, class_name
 from fedward_protocol.datasets.split_sizes import SplitSizes
+from fedward_protocol.findings import Finding
 from fedward_protocol.networks.row import BuiltInNetwork
 from fedward_protocol.networks.table import DEFAULT_FITTED_NETWORK, FALLBACK_SLICE_NETWORK, network_with_tensors
 from fedward_protocol.plan import Network
@@ -302,10 +303,9 @@ def _can_plan_full(complete: Callable[..., object], say: Callable[[str], None]) 
         complete(has_gpu=True)
     except UnresolvableError as error:
         complete(has_gpu=False)
-        say(
-            "warning: using quick effort, because full effort is not possible here: "
-            f"{'; '.join(map(str, error.findings))}"
-        )
+        causes = "; ".join(map(str, error.findings))
+        message = f"using quick effort, because full effort is not possible here: {causes}"
+        say(Finding(code="EffortLowered", message=message).line())
         return False
     return True
 

@@ -11,6 +11,7 @@ from fedward_cli.folders.run import plan_fields
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.job_file import JobFile
 from fedward_protocol.datasets.small_groups import USUAL_MIN_CASES
+from fedward_protocol.findings import Finding
 from fedward_protocol.plan import Plan
 
 UNDER_DEFAULT = "under a hospital's default policy"
@@ -37,12 +38,17 @@ def forecast(given: JobFile, local: JobFile) -> Iterator[str]:
     except InputError as error:
         causes = tuple(error.messages)
     if causes:
-        yield from (f"warning: {UNDER_DEFAULT}, {cause}" for cause in causes)
+        yield from (cannot_be_planned(cause).line() for cause in causes)
         return
     yield describe_changes(local.plan(), plan)
-    yield from (f"warning: {UNDER_DEFAULT}: {each}" for each in job.outlook(plan).warnings())
+    yield from (each.line(f"{UNDER_DEFAULT}: {each}") for each in job.outlook(plan).warnings())
     if given.job.spec.model.auto:
         yield "note: a hub plans only from the hospitals that set share: statistics, which is not the default"
+
+
+def cannot_be_planned(cause: str) -> Finding:
+    """Return the warning that hospitals with the default policy would leave a job without a plan."""
+    return Finding(code="NoPlanByDefault", message=f"{UNDER_DEFAULT}, {cause}")
 
 
 def describe_changes(local: Plan, at_hospitals: Plan) -> str:

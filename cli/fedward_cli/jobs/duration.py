@@ -12,6 +12,7 @@ from fedward_cli.jobs import machine
 from fedward_cli.jobs.findings import SiteData
 from fedward_cli.jobs.job_file import JobFile
 from fedward_imaging import cpu
+from fedward_protocol.findings import Finding
 from fedward_protocol.label_check.schedule import is_private
 from fedward_protocol.plan import Plan
 
@@ -30,15 +31,16 @@ def announce_duration(job: JobFile, plan: Plan, say: Callable[[str], None]) -> N
     gpu_s = _gpu_seconds(plan, work)
     if not steps or (seconds := gpu_s or _cpu_seconds(plan, work) or 0) < _SHORT_S:
         return
-    cause = (
-        "this machine has a GPU, so the job uses full effort" if job.is_full_by_default else "the job uses full effort"
+    duration = (
+        f"about {steps:,} training steps, which take {estimated_duration(plan, job.site_data)}. "
+        "A measured estimate appears once training runs."
     )
     if not gpu_s and any(each.needs_gpu(seconds) for each in work.values()):
-        cause = "warning: full effort is meant for a GPU"
-    say(
-        f"{cause}: about {steps:,} training steps, which take {estimated_duration(plan, job.site_data)}. "
-        f"A measured estimate appears once training runs. {_QUICK}"
-    )
+        say(Finding(code="EffortNeedsGpu", message=f"full effort is meant for a GPU: {duration}", remedy=_QUICK).line())
+    elif job.is_full_by_default:
+        say(f"this machine has a GPU, so the job uses full effort: {duration} {_QUICK}")
+    else:
+        say(f"the job uses full effort: {duration} {_QUICK}")
 
 
 def shorter_run(job: JobFile) -> str | None:

@@ -62,7 +62,7 @@ def with_details(found: SiteFinding) -> str:
 def in_full(findings: Iterable[SiteFinding]) -> Iterator[str]:
     """Yield one warning with its remedy for each cause that needs action."""
     for each in by_cause(each for each in findings if each.finding.needs_action):
-        yield f"warning: {with_details(each)}"
+        yield each.finding.line(with_details(each))
 
 
 @dataclass(slots=True)

@@ -9,6 +9,7 @@ from fedward_cli.jobs.findings import SiteData
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.privacy import claims
 from fedward_cli.privacy.account import Account, account_of
+from fedward_protocol.findings import Finding
 from fedward_protocol.plan import Plan
 
 
@@ -23,7 +24,7 @@ def guarantees(job: JobFile, plan: Plan) -> list[dict[str, Any]]:
     return [{"sites": sites, "summary": summary, "privacyLoss": loss} for (summary, *loss), sites in found.items()]
 
 
-def privacy_warnings(job: JobFile, plan: Plan, found: SiteData | None) -> list[str]:
+def privacy_warnings(job: JobFile, plan: Plan, found: SiteData | None) -> list[Finding]:
     """Return warnings about the ways in which a job protects patients less than it seems to.
 
     If the job asks for neither noise nor masks, or runs the researcher's own code, only the built-in task's
@@ -36,10 +37,10 @@ def privacy_warnings(job: JobFile, plan: Plan, found: SiteData | None) -> list[s
             warnings += claims.risks(account)
         else:
             warnings += claims.task_cautions(account)
-    return list(dict.fromkeys(warnings))
+    return _as_findings(warnings)
 
 
-def gaps_in_guarantee(job: JobFile, plan: Plan, found: SiteData | None) -> list[str]:
+def gaps_in_guarantee(job: JobFile, plan: Plan, found: SiteData | None) -> list[Finding]:
     """Return the privacy warnings that a local run prints: those that qualify an ε which it will report.
 
     A run without noise claims no guarantee, and its report says so.
@@ -48,7 +49,11 @@ def gaps_in_guarantee(job: JobFile, plan: Plan, found: SiteData | None) -> list[
     for account in _accounts_for_warnings(job, plan, found):
         if _has_noise(account) and not account.is_foreign:
             warnings += claims.risks(account)
-    return list(dict.fromkeys(warnings))
+    return _as_findings(warnings)
+
+
+def _as_findings(statements: list[str]) -> list[Finding]:
+    return [Finding(code="GuaranteeLimited", message=statement) for statement in dict.fromkeys(statements)]
 
 
 def _has_noise(account: Account) -> bool:

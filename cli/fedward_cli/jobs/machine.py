@@ -18,6 +18,7 @@ from typing import Any
 
 from fedward_autoconfig.segmentation.step_memory import step_memory_gib
 from fedward_imaging.cpu import cores
+from fedward_protocol.findings import Finding
 from fedward_protocol.plan import Plan
 from fedward_protocol.quantities import GPU_LOCK, GPU_MEMORY_BYTES, GPU_SITES, read_variable
 
@@ -75,7 +76,7 @@ def _examine() -> dict[str, Any]:
     return report
 
 
-def gpu_warning(*, has_script: bool = False) -> str | None:
+def gpu_warning(*, has_script: bool = False) -> Finding | None:
     """Return a warning with cause and remedy if this machine has a GPU that PyTorch cannot use, or else None."""
     report = _examine()
     # WSL and AMD's integrated graphics have a driver's file also without a GPU to train on.
@@ -84,10 +85,12 @@ def gpu_warning(*, has_script: bool = False) -> str | None:
     effect = "training runs on the other GPUs" if gpus() else "training runs on the CPU"
     if has_script and report["sizes"] and not gpus():
         effect = "a script that trains on it will probably fail"
-    return (
-        f"PyTorch cannot use the GPU, so {effect}: {report['problem']}. With a driver before 580, or a V100 or older, "
+    return Finding(
+        code="GpuUnusable",
+        message=f"PyTorch cannot use the GPU, so {effect}: {report['problem']}.",
+        remedy="With a driver before 580, or a V100 or older, "
         f"run `make setup TORCH_BUILD=cuda12` in a clone, or else: {_CUDA_12}. "
-        f"To train on the CPU, set {VISIBLE_GPUS}=-1"
+        f"To train on the CPU, set {VISIBLE_GPUS}=-1",
     )
 
 
@@ -137,14 +140,16 @@ def with_room(cards: Sequence[Gpu], nsites: int) -> list[Gpu]:
     return left
 
 
-def gpu_shortage(plan: Plan) -> str | None:
+def gpu_shortage(plan: Plan) -> Finding | None:
     """Return a warning if a plan trains on the CPU because its sites do not fit on the GPUs."""
     if not gpus() or any(visible_gpus(plan).values()):
         return None
     free = max(card.nbytes for card in gpus())
-    return (
-        f"training runs on the CPU, because the GPU has only {free / 2**30:.1f} GiB free, which is not enough for "
-        "all sites; close other programs that use it, or run fewer sites"
+    return Finding(
+        code="GpuMemoryShort",
+        message=f"training runs on the CPU, because the GPU has only {free / 2**30:.1f} GiB free, which is not "
+        "enough for all sites",
+        remedy="close other programs that use it, or run fewer sites",
     )
 
 
@@ -216,13 +221,15 @@ def share_gpus(cards: Sequence[Gpu], sites: Sequence[str], processes: int = 1) -
     return shared
 
 
-def disk_shortage(folder: Path, model_nbytes: int) -> str | None:
+def disk_shortage(folder: Path, model_nbytes: int) -> Finding | None:
     """Return a warning if the disk of a folder lacks the space for a round."""
     free = shutil.disk_usage(folder).free
     needed = _MODELS_A_ROUND * model_nbytes + _RECORDS_NBYTES
     if free >= needed:
         return None
-    return (
-        f"the disk of {folder} is full: {free / 1e6:,.1f} MB are free, and each update needs up to "
-        f"{needed / 1e6:,.1f} MB; free some space, and if the run has ended, run the same command again"
+    return Finding(
+        code="DiskFull",
+        message=f"the disk of {folder} is full: {free / 1e6:,.1f} MB are free, and each update needs up to "
+        f"{needed / 1e6:,.1f} MB",
+        remedy="free some space, and if the run has ended, run the same command again",
     )

@@ -12,6 +12,7 @@ from pathlib import Path
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.program_files import files_left_behind, syntax_nodes
 from fedward_cli.jobs.project import ENTRY, MARKERS, entry_beside
+from fedward_protocol.findings import Finding
 from fedward_protocol.manual import manual_command
 from fedward_protocol.plan import Script
 
@@ -48,24 +49,29 @@ def file_notes(job: JobFile) -> Iterator[str]:
         yield f"model.initial.file is {job.weights}; for the file in the working directory, give an absolute path"
 
 
-def cluster_warnings(job: JobFile) -> Iterator[str]:
+def cluster_warnings(job: JobFile) -> Iterator[Finding]:
     """Yield warnings about files, packages and downloads that a job's program needs but would lack at a hospital.
 
     They are found by reading the program's source.
     """
-    yield from file_notes(job)
+    yield from (Finding(code="FileDoubtful", message=note) for note in file_notes(job))
     if job.script is None:
         return
     has_image = bool(job.job.spec.image)
     if not has_image and (missing := _missing_modules(job.script)):
-        yield (
-            f"the trainer image lacks {', '.join(missing)}; build an image on it, and name that with "
-            f"--set image=NAME@sha256:DIGEST, as in {IMAGE_GUIDE}"
+        yield Finding(
+            code="PackagesMissing",
+            message=f"the trainer image lacks {', '.join(missing)}",
+            remedy=f"build an image on it, and name that with --set image=NAME@sha256:DIGEST, as in {IMAGE_GUIDE}",
         )
     if calls := sorted(set(_downloads(job.script))):
         # An image that works under `docker run` loses the usual caches in a job, which mounts an empty /tmp.
         remedy = "check that the image has them outside /tmp" if has_image else "put them into an image"
-        yield f"{', '.join(calls)} may download files, and trainers have no network; {remedy}, as in {IMAGE_GUIDE}"
+        yield Finding(
+            code="ProgramDownloads",
+            message=f"{', '.join(calls)} may download files, and trainers have no network",
+            remedy=f"{remedy}, as in {IMAGE_GUIDE}",
+        )
 
 
 def _missing_modules(script: Script) -> list[str]:

@@ -12,7 +12,7 @@ from pathlib import Path
 from fedward_autoconfig.classification.targets import is_only_alphabetical
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.automatic import configure_job
-from fedward_cli.jobs.default_policy import UNDER_DEFAULT, describe_changes, with_default_policy
+from fedward_cli.jobs.default_policy import cannot_be_planned, describe_changes, with_default_policy
 from fedward_cli.jobs.findings import in_full
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.lost_parts import lost_parts
@@ -44,7 +44,7 @@ def configure_for_hub(job: JobFile, say: Callable[[str], None]) -> JobFile:
         causes = tuple(error.messages)
     if causes:
         for cause in () if local.unknown_data else causes:
-            say(f"warning: {UNDER_DEFAULT}, {cause}")
+            say(cannot_be_planned(cause).line())
         return local
     with suppress(InputError):  # saving reports what is wrong with the job
         say(describe_changes(local.plan(), configured.plan()))
@@ -139,7 +139,7 @@ def _conditions(job: JobFile) -> Iterator[str]:
     findings = job.site_data.unsolved(spec.data.modalities) if job.site_data else []
     yield from in_full(findings)
     yield from job.unknown_data_note()
-    yield from (f"warning: {each}" for each in job.cautions())
+    yield from (each.line() for each in job.cautions())
     if job.weights and spec.model.script:
         yield (
             "A hub cannot read model.initial.file. Remove it, and let the program load the weights from the job's "

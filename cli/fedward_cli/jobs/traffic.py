@@ -15,7 +15,7 @@ from fedward_protocol.classifier import SOLVER_MEMORY, changed_rows
 from fedward_protocol.encodings.packed import BLOCK, precision_of, record_nbytes
 from fedward_protocol.encodings.patches import MOST_CHANGED
 from fedward_protocol.encodings.updates import frozen_tensors, unshared_tensors
-from fedward_protocol.findings import Finding
+from fedward_protocol.findings import Code, Finding
 from fedward_protocol.narrow_words import has_narrow_words
 from fedward_protocol.normalisation import is_statistic
 from fedward_protocol.plan import Encoding, Exclude, Filter, GaussianNoise, Percentile, Plan, SparseVector
@@ -97,7 +97,7 @@ def noise_warning(plan: Plan, model: FirstModel, required: Mapping[str, Sequence
     if not noisy or not plan.rounds.count:
         return None
     return Finding(
-        code="FrozenTensorsChanged",
+        code=Code.FROZEN_TENSORS_CHANGED,
         message=f"noise changes frozen tensors such as {min(noisy)}",
         remedy="name the others in model.trainable",
     )

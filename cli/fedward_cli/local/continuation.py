@@ -136,11 +136,13 @@ def resume_with_changed_data(folder: Folder, plan: Plan, sites: Sequence[str], s
                 copy.erase()
             Revisions(folder.gateway(site)).add_correction(plan.job.uid)
     if sites and plan.rounds.count:
-        say(
-            f"warning: the data of {listed(sites)} have changed, or are read differently by this release. "
-            "This run keeps its plan and its cases, so it learns no new label and uses no new case. "
-            "To plan anew, choose another --out."
+        changed = Finding(
+            code=Code.DATA_CHANGED,
+            message=f"the data of {listed(sites)} have changed, or are read differently by this release. "
+            "This run keeps its plan and its cases, so it learns no new label and uses no new case.",
+            remedy="To plan anew, choose another --out.",
         )
+        say(changed.line())
 
 
 def _notices_corrections(folder: Folder, plan: Plan, site: str) -> bool:

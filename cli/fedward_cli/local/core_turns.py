@@ -20,6 +20,7 @@ from fedward_cli.jobs import machine
 from fedward_cli.jobs.findings import SiteData
 from fedward_imaging.cpu import allowed_cores
 from fedward_imaging.memory import available_memory
+from fedward_protocol.findings import Code, Finding
 from fedward_protocol.plan import Plan
 
 _MAX_SLOWDOWN = 1.05
@@ -52,7 +53,7 @@ class Sharing:
     """
 
     at_once: int | None
-    shortage: str | None
+    shortage: Finding | None
 
 
 def share_machine(plan: Plan, found: SiteData | None, *, has_firm_deadline: bool) -> Sharing:
@@ -67,10 +68,11 @@ def share_machine(plan: Plan, found: SiteData | None, *, has_firm_deadline: bool
         at_once = sites_at_once(nsites, allowed_cores(), need, free)
     shortage = None
     if need.total(at_once) > free:
-        shortage = (
-            f"the run will probably run out of memory: its {nsites} site{'s' * (nsites > 1)} will need about "
-            f"{need.total(at_once) / 2**30:.1f} GiB, and {free / 2**30:.1f} GiB are free; "
-            "close other programs, run fewer sites, or lower training.batchSize"
+        shortage = Finding(
+            code=Code.MEMORY_SHORT,
+            message=f"the run will probably run out of memory: its {nsites} site{'s' * (nsites > 1)} will need about "
+            f"{need.total(at_once) / 2**30:.1f} GiB, and {free / 2**30:.1f} GiB are free",
+            remedy="close other programs, run fewer sites, or lower training.batchSize",
         )
     return Sharing(at_once if at_once < nsites else None, shortage)
 

@@ -20,6 +20,7 @@ from fedward_cli.records import EXAMPLES, Result, read_result
 from fedward_cli.report.scoreboard import scoreboard
 from fedward_cli.tasks import commands_of
 from fedward_imaging.cpu import cores
+from fedward_protocol.findings import Finding
 from fedward_protocol.label_check.findings import findings_path
 from fedward_protocol.plan import Plan
 
@@ -119,4 +120,5 @@ async def write_checkpoint(
     variables = environment(1) | {"PYTHONDONTWRITEBYTECODE": "1"}  # the bundle is passed on as it is
     command = Command("checkpoint", (sys.executable, str(folder.bundle / "load.py")), log, variables)
     if await supervisor.keep(forked(command, forkserver), final=range(256)):
-        say(f"warning: bundle/models/model.pt was not written; see {log}")
+        message = "bundle/models/model.pt was not written"
+        say(Finding(code="CheckpointNotWritten", message=message, remedy=f"see {log}").line())

@@ -42,7 +42,6 @@ from fedward_protocol.privacy.utility import can_be_estimated, learning_warning
 from fedward_protocol.probes import TERMINATION_LOG
 from fedward_protocol.scores.overall import direction_warning
 from fedward_protocol.scores.region_metrics import metric_names
-from fedward_protocol.text import listed
 
 _FOR_CLUSTERS = ("resources", "pod_template", "ttl_seconds_after_finished", "suspend")
 
@@ -156,20 +155,20 @@ def caveats(job: JobFile) -> Iterator[str]:
         findings = job.site_data.unsolved(job.job.spec.data.modalities)
         yield from in_full(findings)
     else:
-        yield from (f"warning: {with_details(finding)}" for finding in opt_out_findings(job))
+        yield from (each.finding.line(with_details(each)) for each in opt_out_findings(job))
     if job.policies:
-        yield from (f"warning: {with_details(finding)}" for finding in raw_label_findings(job))
+        yield from (each.finding.line(with_details(each)) for each in raw_label_findings(job))
     yield from job.unknown_data_note()
-    yield from (f"warning: {each}" for each in job.cautions())
+    yield from (each.line() for each in job.cautions())
     if warning := direction_warning(evaluation_of(job.job.spec), job.job.spec.data.regions):
-        yield f"warning: {warning}"
+        yield warning.line()
     if job.policies and not job.needs_hub and not _missing_packages(job):
-        yield from (f"warning: {each}" for each in learning_warnings(job, job.plan(), job.site_data))
+        yield from (each.line() for each in learning_warnings(job, job.plan(), job.site_data))
     if not job.needs_hub:
-        yield from (f"warning: {each}" for each in _added_filter_warnings(job, job.plan()))
-        yield from (f"warning: {each}" for each in privacy_warnings(job, job.plan(), job.site_data))
-        yield from (f"warning: {each}" for each in subgroup_warnings(job, job.plan()))
-        yield from (f"warning: {each}" for each in memory_warnings(job, job.plan()))
+        yield from (each.line() for each in _added_filter_warnings(job, job.plan()))
+        yield from (each.line() for each in privacy_warnings(job, job.plan(), job.site_data))
+        yield from (each.line() for each in subgroup_warnings(job, job.plan()))
+        yield from (each.line() for each in memory_warnings(job, job.plan()))
     yield from (f"note: {note}" for note in notes(job))
     if shorter := shorter_run(job):
         yield f"note: {shorter}"
@@ -193,17 +192,17 @@ def learning_warnings(job: JobFile, plan: Plan, found: SiteData | None) -> Itera
         yield warning
 
 
-def _added_filter_warnings(job: JobFile, plan: Plan) -> Iterator[str]:
+def _added_filter_warnings(job: JobFile, plan: Plan) -> Iterator[Finding]:
     """Yield a warning for each filter of the sites' policies with which the job's model may learn much less.
 
     Sites with the same warning are named together. Once a job runs, the aggregator gives these warnings.
     """
-    sites: dict[str, list[str]] = {}
+    sites: dict[Finding, list[str]] = {}
     for site, policy in job.policies.items():
         applied = [each.name for each in (*plan.privacy.filters, *policy.spec.privacy.required_filters)]
         if site in plan.training_sites and (warning := added_filter_warning(plan, applied)):
-            sites.setdefault(str(warning), []).append(site)
-    yield from (f"{listed(names)}: {warning}" for warning, names in sites.items())
+            sites.setdefault(warning, []).append(site)
+    yield from (warning.changed(sites=tuple(names)) for warning, names in sites.items())
 
 
 def _missing_packages(job: JobFile) -> str | None:

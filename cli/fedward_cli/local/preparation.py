@@ -12,6 +12,7 @@ from fedward_autoconfig.estimate.costs import case_footprint
 from fedward_autoconfig.estimate.phases import disk_need
 from fedward_autoconfig.footprint import TRAINER_BYTES
 from fedward_cli.jobs.job_file import JobFile
+from fedward_protocol.findings import Code, Finding
 from fedward_protocol.plan import Plan
 from fedward_protocol.quantities import parse_quantity
 
@@ -39,14 +40,15 @@ def estimated_preparation(job: JobFile, plan: Plan) -> dict[str, dict[str, str]]
     }
 
 
-def memory_warnings(job: JobFile, plan: Plan) -> Iterator[str]:
+def memory_warnings(job: JobFile, plan: Plan) -> Iterator[Finding]:
     """Yield a warning for each site whose trainer would get too little memory on a cluster."""
     requested = job.job.spec.resources.memory
     for site, each in _estimates(job, plan).items():
         given = requested or job.policies[site].spec.limits.memory
         if given and parse_quantity(given) < each.memory:
             field = "the job's resources.memory" if requested else "the policy's limits.memory"
-            yield f"{site}: its scans need about {_gib(each.memory)} of memory, and {field} is {given}; raise it"
+            message = f"its scans need about {_gib(each.memory)} of memory, and {field} is {given}"
+            yield Finding(code=Code.MEMORY_SHORT, sites=(site,), message=message, remedy="raise it")
 
 
 def _estimates(job: JobFile, plan: Plan) -> dict[str, _Estimate]:

@@ -89,7 +89,7 @@ def run_local(
     view = view or View()
     try:
         if warning := gpu_warning(has_script=job.job.spec.model.script is not None):
-            view.say(f"warning: {warning}")
+            view.warn(warning)
         job, found = _configure(job, folder, view)
         return _run(job, folder, found, view, report=report, stop=stop or threading.Event())
     finally:
@@ -214,9 +214,9 @@ def _review_data(
     for caution in cautions:
         view.warn(caution)
     for warning in gaps_in_guarantee(job, plan, found):
-        view.say(f"warning: {warning}")
+        view.warn(warning)
     for warning in subgroup_warnings(job, plan):
-        view.say_about_data(f"warning: {warning}")
+        view.warn_about_data(warning)
     largest_first = sorted(found.statistics, key=lambda site: -found.statistics[site].cases)
     if (commands := commands_of(plan)) and not (before and lacks_tests(before)):
         commands.note_data(folder.out, plan, map(job.data_folder, largest_first))
@@ -227,7 +227,7 @@ def _review_settings(job: JobFile, plan: Plan, view: View) -> None:
     for caution in job.cautions(plan):
         view.warn(caution)
     if shortage := gpu_shortage(plan):
-        view.say(f"warning: {shortage}")
+        view.warn(shortage)
 
 
 def _review_declarations(folder: Folder, job: JobFile, view: View, *, is_complete: bool) -> None:

@@ -277,7 +277,7 @@ class LocalRun:
         plan = self.attempt.plan
         sharing = share_machine(plan, self.site_data, has_firm_deadline=has_firm_deadline(self.job.given))
         if sharing.shortage:
-            self.view.say(f"warning: {sharing.shortage}")
+            self.view.warn(sharing.shortage)
         if sharing.at_once is None:
             return None
         self.view.say(f"the sites take turns on the cores, {sharing.at_once} at a time")
@@ -324,7 +324,7 @@ class LocalRun:
         while True:
             shortage = disk_shortage(self.folder.out, self.history.status.latest.nbytes)
             if shortage and not was_full:
-                self.view.say(f"warning: {shortage}")
+                self.view.warn(shortage)
             was_full = shortage is not None
             await asyncio.sleep(_POLL_S)
 
@@ -337,7 +337,7 @@ class LocalRun:
             for site in self.attempt.plan.sites:
                 with contextlib.suppress(FileNotFoundError):
                     (self.folder.trainer(site) / WAITS_FOR_DATA).unlink()
-                    self.view.say(f"warning: at {site}, {WAITS_FOR_DATA_WARNING}")
+                    self.view.warn(Finding(code="GpuWaitsForData", message=f"at {site}, {WAITS_FOR_DATA_WARNING}"))
             await asyncio.sleep(_POLL_S)
 
     async def _watch_preparation(self) -> None:

@@ -11,6 +11,7 @@ from pydantic import ValidationError
 from fedward_autoconfig.classification.targets import show_target
 from fedward_cli.folders.site_copy import SITE_MODEL, read_plan
 from fedward_cli.folders.stripping import disclosure_warning
+from fedward_protocol.findings import Code, Finding
 from fedward_protocol.kept_models import CASES, LABELS_PAGE, LOCAL, MODEL, SCORES, Receipt, Scores
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import AUC
@@ -26,10 +27,12 @@ def describe(receipt: Receipt, folder: Path) -> Iterator[str]:
     if (copied := receipt.files[MODEL].sha256) != receipt.model.sha256:
         yield f"{MODEL} leaves out statistics that show who trained it, so its SHA-256 is {copied}"
     if receipt.sites and receipt.site in receipt.sites.missing:
-        yield (
-            f"warning: the model is not fitted to {receipt.site}, because the round that made it had no update from "
-            "this site; check its scores here before you use it"
-        )
+        yield Finding(
+            code=Code.MODEL_NOT_FITTED,
+            message=f"the model is not fitted to {receipt.site}, because the round that made it had no update from "
+            "this site",
+            remedy="check its scores here before you use it",
+        ).line()
     yield from list(_scores(folder, plan)) or [f"{receipt.site} has no scores of this model"]
     for target in plan.data.targets or ():
         yield f"{'classifies by' if target.classes else 'predicts'} {show_target(target)}"
@@ -38,12 +41,13 @@ def describe(receipt: Receipt, folder: Path) -> Iterator[str]:
     if (folder / LABELS_PAGE).exists():
         yield f"{folder / LABELS_PAGE} shows the most doubtful labels; it has scans, so keep it in the hospital too"
     if warning := disclosure_warning(folder / MODEL):
-        yield f"warning: {warning}"
+        yield warning.line()
     local = receipt.files.get(LOCAL)
     if receipt.needs_local and local is None:
         return
     if local is not None and local.round > receipt.model.round:
-        yield f"warning: the local layers are those of round {local.round}, so this combination was not evaluated"
+        message = f"the local layers are those of round {local.round}, so this combination was not evaluated"
+        yield Finding(code=Code.NOT_EVALUATED, message=message).line()
     if plan.model.is_built_in:
         masks = " --masks MASKS" if plan.data.lesion else ""
         yield f"Next: fedward predict {shlex.quote(str(folder))} SCANS{masks} --out RESULTS"

@@ -15,6 +15,7 @@ from fedward_cli.errors import printable
 from fedward_cli.prediction.output import first_file
 from fedward_cli.prediction.results import PatientPrediction, Prediction
 from fedward_imaging.datasets import Case
+from fedward_protocol.findings import Finding
 
 _MAX_ERRORS = 10
 _MAX_NAMES = 3
@@ -56,7 +57,7 @@ class Log:
     def warn(self, text: str) -> None:
         """Print a warning to the standard error, and keep it."""
         self.warnings.append(text)
-        self._print_aside(f"warning: {text}")
+        self._print_aside(Finding(code="PredictionDoubtful", message=text).line())
 
     def add(self, result: Prediction) -> None:
         """Keep the result for a scan."""

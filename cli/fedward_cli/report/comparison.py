@@ -31,6 +31,7 @@ from fedward_cli.report.scoreboard import SplitScores, scoreboard
 from fedward_cli.report.settings import settings_of
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.runs import Run
+from fedward_protocol.findings import comparison_warning
 from fedward_protocol.plan.effects import SplitEffect, fields_where
 from fedward_protocol.scores.clinical import OF_LESIONS
 from fedward_protocol.text import listed
@@ -83,7 +84,7 @@ class RunComparison:
             try:
                 self.folds = JoinedFolds(Partition(self._runs))
             except NoPartitionError as error:
-                self._why_not_joined = printable(f"warning: The folds are not joined: {error}.")
+                self._why_not_joined = printable(comparison_warning(f"The folds are not joined: {error}.").line())
 
     def _can_be_paired(self) -> bool:
         """Return whether all are local runs that have scored the same cases.
@@ -193,18 +194,20 @@ class RunComparison:
         if not self._paired.has_same_cases:
             yield "The runs were scored on different cases, so all scores here use only the shared ones."
         if changed := self._paired.changed_cases:
-            yield (
-                f"warning: The data of {wording.plural(changed, 'test case')} have changed between the runs, so the "
-                "paired scores leave them out. To test the earlier model on them, repeat the later run with --rounds 0."
-            )
+            yield comparison_warning(
+                f"The data of {wording.plural(changed, 'test case')} have changed between the runs, so the "
+                "paired scores leave them out.",
+                "To test the earlier model on them, repeat the later run with --rounds 0.",
+            ).line()
 
     def _other_patients(self) -> Iterator[str]:
         """Yield the signs that the runs were scored on different patients, or on other scans or labels of them."""
         if count := self._paired.changed_cases:
-            yield (
-                f"warning: The data of {wording.plural(count, 'case')} have changed between the runs, so a "
-                "difference may come from scans or labels and not from the models. Evaluate each on the same data."
-            )
+            yield comparison_warning(
+                f"The data of {wording.plural(count, 'case')} have changed between the runs, so a "
+                "difference may come from scans or labels and not from the models.",
+                "Evaluate each on the same data.",
+            ).line()
         for split in SPLITS:
             cases = {_cases(scores) for scores in self._having(split).values()}
             if len(cases) > 1:
@@ -216,10 +219,10 @@ class RunComparison:
         if changed:
             yield f"The runs differ in {', '.join(changed)}, so they may have held out different patients."
         if len({frozenset(_folds(result)) for result in self.results}) > 1:
-            yield (
-                "warning: The runs differ in validationFold. Their validation patients differ, and so can their test "
+            yield comparison_warning(
+                "The runs differ in validationFold. Their validation patients differ, and so can their test "
                 "patients, unless split.json lists them."
-            )
+            ).line()
 
     def write(self, out: Path) -> Path:
         """Write `comparison.html`, `comparison.csv` and, for paired runs, `paired.csv`, and return the page."""

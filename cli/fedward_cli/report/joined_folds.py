@@ -17,6 +17,7 @@ from fedward_cli.report.screening import table_of
 from fedward_cli.report.settings import settings_of
 from fedward_cli.report.site_classes import SiteClasses, scored_classes
 from fedward_cli.report.table import Table
+from fedward_protocol.findings import comparison_warning
 from fedward_protocol.scores.estimates.histograms import Histogram
 from fedward_protocol.text import listed
 
@@ -100,21 +101,21 @@ class JoinedFolds:
 
     def notes(self) -> Iterator[str]:
         """Yield what the joined scores leave out, and what they rest on."""
-        yield from (f"warning: {each}" for each in self._partition.warnings())
+        yield from (comparison_warning(each).line() for each in self._partition.warnings())
         if withheld := [name for name, part in self._parts.items() if not self._is_whole(part)]:
-            yield (
-                f"warning: The cross-validation lacks scores of {listed(withheld)}, so it may not cover every "
-                "patient. Use fewer folds if a fold has fewer patients of a class than minCases."
-            )
+            yield comparison_warning(
+                f"The cross-validation lacks scores of {listed(withheld)}, so it may not cover every patient.",
+                "Use fewer folds if a fold has fewer patients of a class than minCases.",
+            ).line()
         if unjoined := self._without_overall_figure():
             yield (
                 f"The folds have no joint {listed(unjoined)}. A site withheld that score in a fold, so the mean of the "
                 "others could be biased, or the folds use different definitions of a lesion."
             )
         if fields := self._differing_settings():
-            yield (
-                f"warning: The folds differ in {listed(fields)}, so the pooled scores do not describe a single method."
-            )
+            yield comparison_warning(
+                f"The folds differ in {listed(fields)}, so the pooled scores do not describe a single method."
+            ).line()
         if not self._partition.cases:
             yield (
                 "The folds' patient lists are not available. Each patient was tested once, provided that no dataset "

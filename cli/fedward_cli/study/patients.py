@@ -39,6 +39,7 @@ from fedward_protocol.datasets.opt_out_files import FILE as OPT_OUT_FILE
 from fedward_protocol.datasets.opt_outs import names_in_line
 from fedward_protocol.datasets.pools import pooled_folders
 from fedward_protocol.files import digest_file
+from fedward_protocol.findings import Finding
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.splits import Split
 from fedward_protocol.stripped_copies import original_digest
@@ -117,7 +118,8 @@ class Answer:
 
     def text(self, *, is_erased: bool) -> list[str]:
         """Return the lines to print: what the search found, its warnings, and what the user has to do next."""
-        lines = [*self.lines, *(f"warning: {each}" for each in self.obstacles)]
+        lines = list(self.lines)
+        lines += [Finding(code="ErasureIncomplete", message=obstacle).line() for obstacle in self.obstacles]
         if not self.is_known:
             lines.append(_ABOUT_UNKNOWN)
         elif not (self.has_copies or self.obstacles):

@@ -36,7 +36,7 @@ def findings(report: Report, printed: Sequence[Finding] = ()) -> Iterator[str]:
         if finding.severity != "note":
             yield from _pages(finding, report.run)
     if earlier:
-        yield f"warning: {refer_to_earlier(earlier)}"
+        yield Finding(code="EarlierWarnings", message=refer_to_earlier(earlier)).line()
 
 
 def refer_to_earlier(codes: Sequence[str]) -> str:
@@ -46,7 +46,7 @@ def refer_to_earlier(codes: Sequence[str]) -> str:
 
 def finding_line(finding: Finding) -> str:
     """Format a finding with its severity and code."""
-    return f"{finding.severity}: {finding} [{finding.code}]"
+    return finding.line(f"{finding} [{finding.code}]")
 
 
 def is_needless_repeat(finding: Finding, printed: Sequence[Finding]) -> bool:

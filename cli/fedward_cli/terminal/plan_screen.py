@@ -12,6 +12,7 @@ from fedward_autoconfig.spec.draft import loss_in
 from fedward_cli.errors import printable
 from fedward_cli.jobs.lost_parts import lost_parts
 from fedward_cli.records import Choice
+from fedward_protocol.findings import Code, Finding
 from fedward_protocol.pretrained import PRETRAINED
 from fedward_protocol.text import listed, per_axis
 
@@ -200,7 +201,7 @@ def _estimates(document: Mapping[str, Any]) -> Iterator[str]:
         in_rounds = f"; {each} per site and round" if document["plan"]["rounds"]["count"] else ""
         yield f"estimated traffic: {traffic['wholeJob']} in total{in_rounds}"
         if warning := traffic.get("warning"):
-            yield f"warning: {warning}"
+            yield Finding(code=Code.FROZEN_TENSORS_CHANGED, message=warning).line()
 
 
 def _table(rows: Sequence[_Row], width: int) -> Iterator[str]:

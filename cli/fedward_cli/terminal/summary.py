@@ -19,7 +19,7 @@ from fedward_cli.report.study import is_left_out, training_size
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.tasks import commands_for
 from fedward_cli.terminal.cautions import findings
-from fedward_protocol.findings import Finding
+from fedward_protocol.findings import Finding, comparison_warning
 from fedward_protocol.kept_models import CASES
 from fedward_protocol.scores.presence import FALSE_ALARMS
 from fedward_protocol.text import listed
@@ -122,7 +122,7 @@ def _scores(report: Report) -> Iterator[str | Table]:
     yield from screening.summary(result, [answers for answers in report.scan_answers if answers.split in splits])
     if baselines := report.run.baselines:
         yield from summary_lines(report.compared)
-        yield from (f"warning: {each}" for each in baselines.warnings)
+        yield from (comparison_warning(each).line() for each in baselines.warnings)
 
 
 def _shown_splits(report: Report) -> list[SplitScores]:

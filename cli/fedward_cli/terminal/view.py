@@ -56,7 +56,7 @@ class View:
 
     def warn(self, finding: Finding, text: str = "") -> None:
         """Show a warning that the run's summary then need not repeat. A `text` replaces the finding's own."""
-        self.say(f"warning: {text or finding}")
+        self.say(finding.line(text))
 
     def warn_about_data(self, finding: Finding, text: str = "") -> None:
         self.warn(finding, text)
@@ -102,11 +102,12 @@ class _SiteWarnings:
             code = site.label_code if site.label_code in WARNINGS else ""
             if site.label_code and code != self._warned.get(site.name, ""):
                 self._warned[site.name] = code
-                yield f"{'warning' if code else 'checked again'}: site {site.name}: {site.label_message}"
+                message = f"site {site.name}: {site.label_message}"
+                yield Finding(code=code, message=message).line() if code else f"checked again: {message}"
             for code, statement in site.unusual_updates:
                 if (site.name, code) not in self._named:
                     self._named.add((site.name, code))
-                    yield f"warning: site {site.name}: {statement}"
+                    yield Finding(code=code, message=f"site {site.name}: {statement}").line()
 
 
 class Lines(View):

@@ -79,7 +79,8 @@ def with_simulated_sites(request: Request, count: int, out: Path, say: Callable[
             say(f"the held-out test set has the dataset's own {plural(divided.declared_test_cases, 'test case')}")
         for notice in (*divided.left_out, *divided.notices):
             if notice.code not in Mark.TABULATED.codes:  # the classes are checked before the first training
-                say(f"warning: {source}: {notice.message}. {notice.finding.remedy}")
+                warning = notice.finding.changed(severity="warning")
+                say(warning.line(f"{source}: {warning.message}. {warning.remedy}"))
     else:
         _check_same_sites(record, wanted, out)
     return replace(request, source=folder)

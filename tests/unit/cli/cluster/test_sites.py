@@ -66,5 +66,5 @@ def test_an_invitation_is_valid_yaml_with_any_values():
 def test_a_token_that_the_api_server_shortened_gives_a_warning():
     claims = {"iat": 0, "exp": 86400, "kubernetes.io": {"namespace": "n", "serviceaccount": {"uid": "u"}}}
     token = f"a.{base64.urlsafe_b64encode(json.dumps(claims).encode()).decode()}.c"
-    assert re.search("to 24 hours.* more than 20 hours", shortened(token, timedelta(days=7)))
+    assert re.search("to 24 hours.* more than 20 hours", shortened(token, timedelta(days=7)).message)
     assert shortened(token, timedelta(days=1)) is None

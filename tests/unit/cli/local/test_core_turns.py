@@ -53,7 +53,7 @@ def test_no_site_waits_for_a_turn_that_the_users_deadline_could_cut_off(quorum, 
     sharing = share_machine(plan_of(50, quorum), None, has_firm_deadline=is_firm)
 
     assert sharing.at_once == (1 if takes_turns else None)
-    assert "50 sites" in sharing.shortage
+    assert "50 sites" in sharing.shortage.message
 
 
 def test_a_run_that_fits_gets_no_warning():

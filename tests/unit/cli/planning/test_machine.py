@@ -86,7 +86,7 @@ def test_sites_divide_the_threads_that_the_user_allows(tmp_path, documents, monk
 
 def test_a_disk_without_room_for_an_update_is_full(tmp_path):
     assert disk_shortage(tmp_path, 1000) is None
-    assert f"{tmp_path} is full" in disk_shortage(tmp_path, shutil.disk_usage(tmp_path).free)
+    assert f"{tmp_path} is full" in disk_shortage(tmp_path, shutil.disk_usage(tmp_path).free).message
 
 
 def test_the_remaining_time_follows_the_slowest_site_and_leaves_out_loading():

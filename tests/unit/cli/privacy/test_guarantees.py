@@ -193,7 +193,7 @@ def test_a_researcher_reads_the_same_as_the_hospital(tmp_path, plan, warning):
     job = job_file(tmp_path, plan)
     found = review(replace(subject(job.plan()), policy=None))
     (summary,) = guarantees(job, job.plan())
-    warnings = privacy_warnings(job, job.plan(), None)
+    warnings = [each.message for each in privacy_warnings(job, job.plan(), None)]
     assert (summary["sites"], summary["summary"]) == (FIVE, found.guarantee)
     assert set(warnings) <= set(found.warnings)
     assert any(warning in each for each in warnings)

@@ -217,7 +217,7 @@ def test_a_run_warns_of_an_unlisted_column_and_of_other_words_in_a_table(tmp_pat
     (tmp_path / "job.yaml").write_text(dump_all([job, *site_documents({"north": folder}, "scans", subgroups=["sex"])]))
     loaded = load_job(tmp_path / "job.yaml")
 
-    unlisted, misspelt = subgroup_warnings(loaded, loaded.plan())
+    unlisted, misspelt = map(str, subgroup_warnings(loaded, loaded.plan()))
 
     assert unlisted == 'north: there are no results by "scanner"; list it in privacy.evaluation.subgroups'
     assert misspelt.startswith("north: 1 of 4 cases are in no subgroup")
