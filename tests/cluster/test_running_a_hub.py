@@ -196,7 +196,7 @@ def test_a_job_outlasts_every_procedure_at_its_hub(federation):
         releases.at_hub(OPERATING, "Back up")
         assert json.loads((folder / "hub.json").read_text())["items"][0]["metadata"]["name"] == "own-authority"
         proxy = yaml.safe_load((folder / "hub.yaml").read_text())["ingressProxy"]
-        ranges = ["192.0.2.0/24", "198.51.100.7/32"]
+        ranges = ["198.51.100.7/32"]
         assert proxy == {"host": "hub.example.net", "service": {"loadBalancerSourceRanges": ranges}}
         releases.at_hub(CONFIGURING, "Uninstall", slice(0, 3))
         wait_until("the trainer has stopped", lambda: not jobs(hospital, home))
