@@ -88,7 +88,7 @@ def test_sites_share_the_definitions_of_a_new_hub_unless_these_are_older(plane, 
     helm.run(*installation_of("hub"))
     (tmp_path / "north.yaml").write_text(invite("north", "fedward", run=kubectl).values())
     helm.run(*installation_of("site"))
-    helm.run(*installation_of("site"), "--namespace=south", "--set=site=south", binary="helm3")
+    helm.run(*installation_of("site"), "--namespace=south", "--create-namespace", "--set=site=south", binary="helm3")
     assert names(plane, f"{GROUP}/sitepolicies") == ["north", "south"]
 
     kubectl(["label", "crd", "sitepolicies.fedward.io", "app.kubernetes.io/version=0.1.0", "--overwrite"])
