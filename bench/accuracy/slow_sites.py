@@ -2,7 +2,7 @@
 
 `python -m bench slow_sites DATA [OUT [SEEDS [STUDIES [ARMS]]]]` takes the folder of the public data, and lists such as
 `0,1`, `glioblastoma` and `equal,largest-root`. OUT keeps each training's scores, so the command resumes, and several
-can run side by side. The studies that end in `-small` suit a CPU, and the others need a GPU.
+can run side by side. The studies that end in `-small` or `-long` suit a CPU, and the others need a GPU.
 
 In `equal`, all sites take their usual steps. The other arms name the slow site, and then what happens:
 
@@ -90,6 +90,7 @@ STUDIES = {
     "glioblastoma": Federation(Study("glioblastoma", "full", 12, (), {"training.localEpochs": 15}), _GLIOBLASTOMA),
     "brain-tumour": Federation(Study("brain-tumour", "full", 12, (), _NARROW_UNET), _GLIOMA),
     "ultrasound-small": Federation(Study("breast-ultrasound", "full", 12, (), _SMALL_UNET), _ULTRASOUND),
+    "ultrasound-long": Federation(Study("breast-ultrasound", "full", 48, (), _SMALL_UNET), _ULTRASOUND),
     "glioblastoma-small": Federation(_small("glioblastoma", 7), _GLIOBLASTOMA),
     "brain-tumour-small": Federation(_small("brain-tumour", 13), _GLIOMA),
 }
