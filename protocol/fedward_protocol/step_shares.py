@@ -14,7 +14,7 @@ def steps_of_site(training: Training, site: str, cases: int, min_cases: int = 0)
 
     A site of `training.stepShares` keeps its warm-up, the steps that Muon needs, and batches of `min_cases` cases. Its
     update is not scaled for the missing steps, as FedNova's is (Wang et al., 2020): in `bench slow_sites`, that lowers
-    the Dice, also at that site.
+    the overall Dice.
     """
     usual = training.local_steps or training.local_epochs * math.ceil(cases / training.batch_size)
     share = (training.step_shares or {}).get(site, 1)

@@ -21,6 +21,9 @@ _SHARES = (0.125, 0.177, 0.25, 0.354, 0.5, 0.707, 1)
 """Powers of √2. A study's approval fixes the shares, so a few new cases must not change them."""
 _KEPT_STEPS = 0.7
 """The sites' steps, averaged like their updates, keep at least this share. In `bench slow_sites`, less costs Dice."""
+_LONG_TRAINING_STEPS = 3000
+"""In a training with fewer of these averaged steps, a cut below `_SHORT_TRAINING_SHARE` costs the slow site Dice."""
+_SHORT_TRAINING_SHARE = 0.5
 _SLOW = 1.9
 """A device is slow if a step takes at least so many times as long as on the median one. Equal devices differ less."""
 _LEAST_GAIN = 1.2
@@ -92,8 +95,16 @@ def _shares(sites: Mapping[str, SiteEstimate], machines: Mapping[str, Machine]) 
     round_s = max(site.round_steps * (usual_s if name in slow else site.costs.step_s) for name, site in sites.items())
     wanted = {name: _nearest_share(round_s / (sites[name].round_steps * measured[name])) for name in slow}
     limited = ({name: max(share, least) for name, share in wanted.items()} for least in _SHARES)
-    shares = next(each for each in limited if _mean_steps(sites, each) >= _KEPT_STEPS * _mean_steps(sites, {}))
+    shares = next(each for each in limited if _is_harmless(each, sites))
     return {name: share for name, share in shares.items() if share < 1}
+
+
+def _is_harmless(shares: Mapping[str, float], sites: Mapping[str, SiteEstimate]) -> bool:
+    kept_steps = _mean_steps(sites, shares)
+    if kept_steps < _KEPT_STEPS * _mean_steps(sites, {}):
+        return False
+    rounds = next(iter(sites.values())).plan.rounds.count
+    return rounds * kept_steps >= _LONG_TRAINING_STEPS or min(shares.values(), default=1) >= _SHORT_TRAINING_SHARE
 
 
 def _nearest_share(share: float) -> float:

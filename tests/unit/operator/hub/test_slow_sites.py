@@ -58,6 +58,11 @@ async def test_a_slow_site_takes_the_steps_for_which_it_has_time(seconds, patien
     assert plan.training.step_shares == shares
 
 
+async def test_a_short_training_keeps_half_of_a_slow_site_s_steps():
+    plan, _ = await submit((1.6, 0.2, 0.2), rounds={"count": 3}, training={"localSteps": 1000})
+    assert plan.training.step_shares == {FIRST: 0.5}
+
+
 async def test_the_status_shows_the_shares_and_the_shorter_duration_and_a_job_can_keep_all_steps():
     _, equal = await submit((0.2, 0.2, 0.2))
     fitted_plan, fitted = await submit((0.8, 0.2, 0.2))
