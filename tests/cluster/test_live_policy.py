@@ -10,6 +10,7 @@ from hack.federation.helm import CHARTS, VALUES, HelmError, run, tool
 from hack.kube.build import MISSING, binaries
 from hack.kube.control_plane import ControlPlane
 from hack.kube.waiting import wait_until
+from tests import releases
 
 from fedward_cli.cluster.doctor import examine
 from fedward_cli.cluster.kubectl import error_of
@@ -111,6 +112,26 @@ def test_every_change_of_the_values_takes_effect(site):
     site.run("uninstall")
     site.apply(STRICT)
     assert site.terms() == (20, 8, []), "the policy that was kept does not outlast a new installation"
+
+
+@pytest.mark.parametrize(
+    "release",
+    [
+        pytest.param(releases.RELEASES[-1], id="the last release"),
+        pytest.param(releases.VERSIONS["0.12.0"], id="a release with other defaults"),
+    ],
+)
+@pytest.mark.parametrize("site", ["helm"], indirect=True)
+def test_doctor_compares_the_policy_of_an_earlier_release_with_the_defaults_of_that_release(site, release):
+    chart = releases.unpacked(release) / "charts/fedward-site"
+    example = yaml.safe_load((chart / "examples/data.yaml").read_text())["policy"]
+    example["privacy"].pop("minCases", None)
+    site.apply({"datasets": example["datasets"], "privacy": example["privacy"]}, chart=chart)
+    assert not site.differences()
+
+    site.edit({"concurrency": 3})
+    (difference,) = site.differences()
+    assert difference.endswith(": concurrency is 3 instead of 1")
 
 
 @pytest.mark.thorough

@@ -10,7 +10,7 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from fedward_cli.cluster.kubectl import Kubectl, find, listed
+from fedward_cli.cluster.kubectl import ClusterError, Kubectl, find, listed
 from fedward_operator import reasons
 from fedward_operator.api.policy import SitePolicySpec
 from fedward_operator.diagnosis import Level, ObjectProblem
@@ -21,6 +21,8 @@ from fedward_protocol.parsing import yaml_text
 _RELEASE = "meta.helm.sh/release-name"
 _FLUX_NAMESPACE = "helm.toolkit.fluxcd.io/namespace"
 """Label with the namespace of a HelmRelease, where Flux keeps Helm's records by default."""
+_SCHEMAS = "/openapi/v3/apis/fedward.io/v1alpha1"
+"""Every user may read the schemas here, while a custom resource definition takes a right in the whole cluster."""
 
 
 class ReleaseUnreadableError(Exception):
@@ -32,7 +34,7 @@ def compare_with_values(policy: Manifest, run: Kubectl) -> ObjectProblem | None:
 
     Raises:
         ForbiddenError: Helm's Secrets cannot be listed.
-        ReleaseUnreadableError: the release has no deployed revision in a Secret.
+        ReleaseUnreadableError: the release has no deployed revision in a Secret, or its defaults are unknown.
     """
     name, namespace = policy["metadata"]["name"], policy["metadata"]["namespace"]
     release = (policy["metadata"].get("annotations") or {}).get(_RELEASE)
@@ -45,13 +47,10 @@ def compare_with_values(policy: Manifest, run: Kubectl) -> ObjectProblem | None:
     if wanted is None:
         message = f"the values of the release {release} have no policy, but this one of earlier values is in force"
         return ObjectProblem(Level.WARNING, subject, reasons.POLICY_DIFFERS, message, command)
-    try:
-        specs = [SitePolicySpec.model_validate(each) for each in (policy["spec"], wanted)]
-    except ValidationError as error:
-        field = ".".join(map(str, error.errors()[0]["loc"]))
-        differences = [f"{field} is invalid in one of them"] if policy["spec"] != wanted else []
-    else:
-        differences = list(_differences("", *(each.model_dump(mode="json", by_alias=True) for each in specs)))
+    if not _differing_fields(policy["spec"], wanted):
+        return None
+    # The site may run another release than this command, with other defaults for what the values leave out.
+    differences = _differing_fields(policy["spec"], _with_defaults(wanted, _installed_schema(run)))
     if not differences:
         return None
     message = f"the policy in force is not the one in the values of {release}: {text.listed(differences, 8, '; ')}"
@@ -88,6 +87,40 @@ def _deployed_documents(release: str, namespace: str, run: Kubectl) -> list[Mani
         raise ReleaseUnreadableError(f"the Secret {latest['metadata']['name']} has an unknown format") from error
     texts = [text for manifest in manifests for text in manifest.split("\n---\n") if "\nkind: SitePolicy\n" in text]
     return [document for text in texts for document in yaml_text.load_all(text) if document]
+
+
+def _installed_schema(run: Kubectl) -> Manifest:
+    """Return the schema of a policy's spec, as the cluster has it."""
+    try:
+        schemas = json.loads(run(["get", "--raw", _SCHEMAS]))["components"]["schemas"]
+        schema: Manifest = schemas["io.fedward.v1alpha1.SitePolicy"]["properties"]["spec"]
+    except (ClusterError, KeyError) as error:
+        raise ReleaseUnreadableError(f"the cluster does not give the defaults of a policy at {_SCHEMAS}") from error
+    return schema
+
+
+def _with_defaults(value: Any, schema: Manifest) -> Any:
+    """Return a value with the defaults that the API server adds to it."""
+    if isinstance(value, list):
+        return [_with_defaults(item, schema.get("items", {})) for item in value]
+    if not isinstance(value, dict):
+        return value
+    completed = dict(value)
+    for name, field in schema.get("properties", {}).items():
+        if value.get(name) is not None:
+            completed[name] = _with_defaults(value[name], field)
+        elif "default" in field:
+            completed[name] = _with_defaults(field["default"], field)
+    return completed
+
+
+def _differing_fields(live: Manifest, wanted: Manifest) -> list[str]:
+    try:
+        specs = [SitePolicySpec.model_validate(each) for each in (live, wanted)]
+    except ValidationError as error:
+        field = ".".join(map(str, error.errors()[0]["loc"]))
+        return [f"{field} is invalid in one of them"] if live != wanted else []
+    return list(_differences("", *(each.model_dump(mode="json", by_alias=True) for each in specs)))
 
 
 def _differences(path: str, live: Any, wanted: Any) -> Iterator[str]:
