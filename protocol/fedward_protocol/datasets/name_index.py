@@ -81,14 +81,21 @@ class NameIndex:
                         self._by_end_of_path[end].add(index)
                 for end in path_ends(relative.rpartition("/")[0]):
                     self._by_folder[end].add(index)
+        names = {name.rpartition("/")[2] for name in self._by_name}
+        self._last_parts = names | {end for end in (*self._by_end_of_path, *self._by_folder) if "/" not in end}
 
     def find(self, cell: str, *, is_patient: bool = False) -> set[int]:
         """Return the positions of the cases that a table's cell refers to, by the most exact rule that finds any."""
         path = plain_path(caseless(cell))
         if not path:
             return set()
+        stem = self._stem_of(path)
+        last_parts = (path.rpartition("/")[2], stem.rpartition("/")[2])
+        if self._last_parts.isdisjoint(last_parts) and not path.isdecimal():
+            # No name or path can fit. That is the usual result for a table of a far larger collection.
+            return self.find_patient(cell) if is_patient else set()
         lookups = [(self._by_patient, caseless(cell))] if is_patient else []
-        for spelling in (path, self._stem_of(path)):
+        for spelling in (path, stem):
             lookups += [(self._by_name, spelling), (self._by_whole_path, spelling), (self._by_end_of_path, spelling)]
             # The table may give the path that the file had on another computer.
             lookups += [(self._by_whole_path, end) for end in path_ends(spelling)]
@@ -111,7 +118,7 @@ class NameIndex:
 
 def plain_path(text: str) -> str:
     """Return a path of any operating system with single forward slashes between its parts."""
-    return "/".join(part for part in re.split(r"[/\\]", text) if part not in ("", "."))
+    return "/".join([part for part in text.replace("\\", "/").split("/") if part not in ("", ".")])
 
 
 def file_spellings(path: str, stem_of: Callable[[str], str]) -> tuple[str, str, str]:

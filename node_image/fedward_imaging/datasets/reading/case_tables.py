@@ -61,12 +61,16 @@ class _Images:
         self.base = base
         self.paths = paths
         self._known = set(self.paths)
+        self._names = {path.name for path in self.paths}
         self._index = RowIndex(base, [Case(stem_of(path.name), {IMAGE: Volume(path)}, None) for path in self.paths])
 
     def find(self, table: Table, cell: str, *, is_mask: bool) -> list[Path]:
-        for folder in (table.path.parent, self.base):
-            if (path := folder / cell.replace("\\", "/")) in self._known:
-                return [path]
+        written = cell.replace("\\", "/")
+        # Making a path is slow, and a table can name a million files that the site lacks.
+        if written.rstrip("/").rpartition("/")[2] in self._names:
+            for folder in (table.path.parent, self.base):
+                if (path := folder / written) in self._known:
+                    return [path]
         found = [self.paths[position] for position in self._index.find(cell)] if cell else []
         return [path for path in found if is_named_mask(self.base, path) == is_mask] or found
 
@@ -150,14 +154,19 @@ def tabled_cases(snapshot: Snapshot) -> CaseTable:
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN, with line and cause.
     """
+    # The search for masks and that for classes both ask, and snapshots that differ share what they have read.
+    return snapshot.read(_read_cases, snapshot.description.folder, snapshot)
+
+
+def _read_cases(folder: Path, snapshot: Snapshot) -> CaseTable:
     description = snapshot.description
-    images = _Images(description.folder, snapshot.images)
+    images = _Images(folder, snapshot.images)
     paths = declared_tables(snapshot.files, description, description.case_tables, "caseTable")
-    is_one_per_split = len(paths) > 1 and are_splits(description.folder, paths)
+    is_one_per_split = len(paths) > 1 and are_splits(folder, paths)
     found_rows = _CaseRows(description, images)
     for path in paths:
         table = table_in(snapshot, path, [MASK, description.mask_column or MASK, *description.columns.values()])
-        found_rows.add_table(table, table_split(description.folder, path) if is_one_per_split else None)
+        found_rows.add_table(table, table_split(folder, path) if is_one_per_split else None)
     entries = [entry for entry in found_rows.entries.values() if entry.scans]
     notes = found_rows.notes
     if not entries:

@@ -21,6 +21,9 @@ def findings_in(table: Table, column: int) -> list[str]:
 
     The result is empty if the column's cells are no such lists.
     """
+    text = "".join(table.values(column))
+    if not any(separator in text for separator in _SEPARATORS):
+        return []  # this spares parsing each cell of a long column of files
     cells = Counter({cell: count for cell, count in Counter(table.values(column)).items() if columns.class_in(cell)})
     separator = _separator(list(cells))
     if not separator or columns.is_key(table.columns[column]):

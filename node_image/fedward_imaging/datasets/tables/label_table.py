@@ -11,7 +11,7 @@ from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.finding_lists import are_within_cells
 from fedward_imaging.datasets.tables.fold_columns import repeating_fold_column
 from fedward_imaging.datasets.tables.row_index import RowIndex
-from fedward_protocol.datasets.classes import LONGEST_NAME, MOST_TARGETS, class_name
+from fedward_protocol.datasets.classes import LONGEST_NAME, MOST_CLASSES, MOST_TARGETS, class_name
 from fedward_protocol.reasons import RefusedError
 
 TABLE = "labels.csv"
@@ -53,6 +53,8 @@ def _repeats_its_values(table: Table, column: int) -> bool:
         if columns.class_in(cell):
             classes.add(class_name(cell))
             filled += count
+        if len(classes) > MOST_CLASSES:
+            return False  # no target has more, so the rest of a long column need not be read
     if len(classes) == filled:
         return False
     # Even a table of three rows may have two classes.

@@ -20,6 +20,8 @@ _LONG_NUMBER = re.compile(r"[^\W\d_]+[-_]?(\d{5,})")
 """Matches a name such as s50414, with at least five digits. A shorter number could be a row number."""
 _UPLOADED = re.compile(r"(?:.*/)?[0-9a-f]{8}-([^/]+\.\w+)")
 """Matches a file that was uploaded to Label Studio, which puts a hash before its name."""
+_NO_SCANS: frozenset[int] = frozenset()
+"""Shared by all cells that name nothing, because each empty set takes over 200 bytes."""
 
 
 class RowIndex:
@@ -43,7 +45,9 @@ class RowIndex:
             found = self._names.find(cell, is_patient=is_patient)
             if not found and (uploaded := _UPLOADED.fullmatch(cell)):
                 found = self._names.find(uploaded[1])
-            self._found[key] = frozenset(found or (self._parts.get(words_of(cell), set()) if is_loose else set()))
+            if not found and is_loose:
+                found = self._parts.get(words_of(cell), set())
+            self._found[key] = frozenset(found) if found else _NO_SCANS
         return self._found[key]
 
     def is_study(self, cell: str) -> bool:
