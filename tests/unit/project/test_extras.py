@@ -3,6 +3,7 @@
 import functools
 import importlib.metadata
 import os
+import re
 import shlex
 import subprocess
 from pathlib import Path
@@ -12,6 +13,7 @@ import yaml
 from packaging.utils import canonicalize_name
 from tests.releases import FEDWARD, ROOT
 from tests.unit.cli import runs
+from tests.unit.cli.importing.exports import LIVER, assert_labels, write_study
 from tests.unit.cli.scans import write_site
 from tests.unit.project.locks import locked
 
@@ -73,6 +75,19 @@ def test_cli_checks_plans_saves_and_reports(fedward, tmp_path):
     assert choices["training.patch"]["value"] == [16, 16, 16]
     assert all(each["reason"] for each in choices.values())
     assert "the model was not checked: training needs torch" in planned.stderr
+
+
+def test_the_commands_image_runs_the_example_of_an_import(fedward, tmp_path):
+    manifests = {each["kind"]: each for each in yaml.safe_load_all((ROOT / "examples/import-job.yaml").read_text())}
+    (container,) = manifests["Job"]["spec"]["template"]["spec"]["containers"]
+    for mount in container["volumeMounts"]:
+        (tmp_path / mount["mountPath"].lstrip("/")).mkdir()
+    (tmp_path / "rules/rules.yaml").write_text(manifests["ConfigMap"]["data"]["rules.yaml"])
+    write_study(tmp_path / "export", 1, {"Liver": LIVER})
+
+    fedward("cli", *(re.sub(r"(^|=)/", r"\1", word) for word in container["args"]))
+
+    assert_labels(tmp_path / "dataset", {1: {"liver": LIVER}})
 
 
 @pytest.mark.parametrize("words", ["approve", "invite north", "doctor", "watch job", "report job"])
