@@ -9,6 +9,7 @@ pandas.DataFrame(run.scores())
 from __future__ import annotations
 
 import os
+import sys
 import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -435,6 +436,8 @@ def predict(
 ) -> Predictions:
     """Apply a model of a built-in task to new scans like `fedward predict`, and write the same files.
 
+    Unless you have imported torch, this predicts in a child process, which stays for later calls.
+
     Args:
         model: a run, its folder, or a bundle.
         inputs: a scan, a folder of scans or a DICOM export, or a list of these.
@@ -456,12 +459,13 @@ def predict(
     from fedward_cli.prediction.log import Log
     from fedward_cli.prediction.options import Options
     from fedward_cli.prediction.run import predict_with
-    from fedward_imaging.training.device import restoring_settings
+    from fedward_cli.prediction.worker import predict_in_worker, stop_worker
 
     paths = [inputs] if isinstance(inputs, str | os.PathLike) else list(inputs)
     if not paths:
         raise InputError("inputs: is empty; name a scan or a folder of scans")
-    options = Options(
+    options = partial(
+        Options,
         inputs=[Path(each).expanduser() for each in paths],
         out=Path(out).expanduser().absolute(),
         overwrite=overwrite,
@@ -471,10 +475,16 @@ def predict(
         rtstruct=rtstruct,
         masks=None if masks is None else Path(masks).expanduser(),
         probabilities=probabilities,
-        log=Log(quiet=quiet),
     )
-    with restoring_settings():
-        predictions = predict_with(_folder_of(model), options)
+    if "torch" in sys.modules:
+        # The caller's choice of a GPU holds, and the memory that its torch has cached there stays usable.
+        from fedward_imaging.training.device import restoring_settings
+
+        stop_worker()
+        with restoring_settings():
+            predictions = predict_with(_folder_of(model), options(log=Log(quiet=quiet)))
+    else:
+        predictions = predict_in_worker(_folder_of(model), options, quiet=quiet)
     if any(each.failure for each in predictions.scans):
         raise PredictionFailedError(predictions)
     return predictions

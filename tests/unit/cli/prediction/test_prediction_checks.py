@@ -111,16 +111,44 @@ def test_with_few_validation_patients_scans_are_checked_if_enough_train(study, t
     assert gap in (tmp_path / "out/outlines.html").read_text().lower()
 
 
-def test_a_program_can_use_monais_engines_after_it_has_predicted(study, tmp_path):
+def test_a_program_predicts_alike_with_and_without_torch_and_can_then_use_monais_engines(study, tmp_path):
     program = """
-import sys
+import contextlib, io, os, sys
+import pytest
 from fedward_cli import api
-api.predict(sys.argv[1], sys.argv[2], out=sys.argv[3])
+
+def predict(out):
+    with contextlib.redirect_stdout(io.StringIO()) as printed:
+        (scan,) = api.predict(sys.argv[1], sys.argv[2], out=out).scans
+    return scan.regions, scan.label_map.read_bytes(), printed.getvalue().replace(out, "OUT")
+
+class Interrupting(io.StringIO):
+    def write(self, text):
+        raise KeyboardInterrupt
+
+def assert_no_child():
+    with pytest.raises(ChildProcessError):
+        os.waitpid(-1, os.WNOHANG)
+
+with pytest.raises(KeyboardInterrupt), contextlib.redirect_stderr(Interrupting()):
+    predict("interrupted")  # at the warning about label values
+assert_no_child()
+
+first = predict("first-call")
+assert "wrote 1 of 1" in first[2]
+with pytest.raises(api.InputError, match="no such file"):
+    api.predict(sys.argv[1], "absent.png", out="refused")
+assert predict("second-call") == first
+assert "torch" not in sys.modules
+
+import torch
+assert predict("with-torch") == first
+assert_no_child()
 import ignite.engine, monai.engines
 assert issubclass(monai.engines.SupervisedEvaluator, ignite.engine.Engine)
 """
     scan = study.data / "imagesTr/case00_0000.png"
-    subprocess.run([sys.executable, "-c", program, study.run, scan, tmp_path / "out"], check=True)
+    subprocess.run([sys.executable, "-c", program, study.run, scan], cwd=tmp_path, check=True)
 
 
 def test_monai_loads_a_bundle_with_profiles(study):
