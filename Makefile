@@ -16,6 +16,9 @@ BY_FILE := --dist loadfile --no-loadscope-reorder
 NO_CLUSTERS := --ignore=tests/cluster --ignore=tests/e2e
 # tests/stages.py selects the tests of a stage, and has its budget.
 stage = --stage=$(1) --budget $(NO_CLUSTERS)
+# The thorough tests of these files are suites of their own.
+FRAMEWORKS := $(wildcard tests/process/test_framework*.py)
+DECLARATIONS := tests/unit/imaging/datasets/test_damaged_declarations.py
 QUICK := tests/unit/autoconfig tests/unit/protocol tests/unit/operator tests/unit/server
 LOCKED := operator server gateway tracker node phantom cli
 DEMO_LOCKS := $(foreach extra,cli node phantom server,$(REQUIREMENTS)/$(extra).txt)
@@ -27,7 +30,7 @@ unexport PYTHONDONTWRITEBYTECODE
 export MYPY_CACHE_DIR ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/fedward/mypy
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo check test static lint types imports unit process first-stage unit-and-process times test-all release-suites cluster-thorough extended-thorough e2e-thorough test-images cluster cluster-all extended extended-all studies kueue installs gpu kube kube-up kube-down nodes e2e e2e-all upgrade tutorial reference cluster-demo cluster-demo-down docs pictures bench soak wire crds dicts metrics attacks images push deploy undeploy bundle release lock clean
+.PHONY: help setup demo check test static lint types imports unit process first-stage unit-and-process times test-all release-suites release-status frameworks declarations cluster-thorough extended-thorough e2e-thorough test-images cluster cluster-all extended extended-all studies kueue installs gpu kube kube-up kube-down nodes e2e e2e-all upgrade tutorial reference cluster-demo cluster-demo-down docs pictures bench soak wire crds dicts metrics attacks images push deploy undeploy bundle release lock clean
 
 help:           ## what can be made
 	@sed -n 's/^\([-a-z0-9 ]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
@@ -67,8 +70,10 @@ test: lint imports ## every static check, the quick tests, and a small federatio
 	@echo "Passed. \`make process\` runs the second stage, and \`make test-all\` runs everything."
 test-all:       ## everything, as before a release; takes hours (Debian, as root)
 	@$(MAKE) --no-print-directory -j 1 nodes kube demo test process cluster extended e2e release-suites
-release-suites: setup ## all that .ci/run leaves out, in two lanes, with each suite's time (root; after `make kube nodes`)
-	@scripts/release_suites.sh
+release-suites: setup ## all that .ci/run leaves out, unless it has passed on the present code (root; after `make kube nodes`)
+	@$(BIN)/python -m hack.release_suites
+release-status: setup ## say whether each of these suites has passed on the present code
+	@$(BIN)/python -m hack.release_suites --status
 times: setup    ## record what each test file costs, in tests/times.csv (Linux; after `make kube nodes`)
 	@[ -r /proc/stat ] || { echo "error: only Linux shows the CPU time of the tests' servers" >&2; exit 1; }
 	@[ -d "$$FEDWARD_TEST_DATA" ] || { echo "error: set FEDWARD_TEST_DATA, or skipped tests would look cheap" >&2; exit 1; }
@@ -102,7 +107,11 @@ extended: setup ## the first tutorial, the slow guards against leaks, stored run
 extended-all: setup ## the same, all tutorials and examples, further trainings, simulations, and all stored runs
 	@$(PYTEST) -n $(WORKERS) -rfEs -m 'extended or thorough' $(NO_CLUSTERS) --ignore=tests/studies
 extended-thorough: setup
-	@$(PYTEST) -n $(WORKERS) -rfEs -m thorough $(NO_CLUSTERS) --ignore=tests/studies
+	@$(PYTEST) -n $(WORKERS) -rfEs -m thorough $(NO_CLUSTERS) $(addprefix --ignore=,tests/studies $(FRAMEWORKS) $(DECLARATIONS))
+frameworks: setup ## the thorough tests of Lightning and Transformers, with their oldest and newest versions
+	@$(PYTEST) -n $(WORKERS) -rfEs -m thorough $(FRAMEWORKS)
+declarations: setup ## damage each file that describes a dataset in every way, and read it on every path
+	@$(PYTEST) -n $(WORKERS) -rfEs -m thorough $(DECLARATIONS)
 # One worker is enough, because the sites of a study train side by side.
 studies: setup  ## train tiny studies that meet every pair of features, and plan the real datasets with each protection
 	@$(PYTEST) -rfEs -m thorough tests/studies
