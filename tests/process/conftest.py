@@ -37,6 +37,22 @@ def classification_server(share: Share) -> None:
     share(preloaded_for_task(CLASSIFICATION.program))
 
 
+@pytest.fixture(scope="module")
+def dataset_server(share: Share) -> Iterator[None]:
+    """The module's programs without torch are forks of a server that has imported what reads and splits cases.
+
+    Other modules keep the plain server, because each fork of this one takes longer to end.
+    """
+    plain, reading = share([]), share(["fedward_imaging.programs.cases"])
+    if plain is None or reading is None:
+        yield
+        return
+    aside = plain.rename(plain.with_suffix(".aside"))
+    plain.symlink_to(reading)
+    yield
+    aside.replace(plain)
+
+
 @pytest.fixture
 def own_servers(monkeypatch: pytest.MonkeyPatch) -> None:
     """The test's runs start and stop their own fork servers, as a user's do."""

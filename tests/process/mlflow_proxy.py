@@ -28,13 +28,18 @@ def mlflow_server(folder: Path) -> Iterator[str]:
     """Run MLflow's own server on a database in `folder`; yield its address."""
     with socket.create_server(("127.0.0.1", 0)) as found:
         port = found.getsockname()[1]
-    command = [sys.executable, "-m", "mlflow", "server", "--host", "127.0.0.1", "--port", str(port), "--workers", "1"]
-    stores = ["--backend-store-uri", f"sqlite:///{folder}/mlflow.db", "--artifacts-destination", str(folder / "files")]
-    environment = os.environ | {"MLFLOW_DISABLE_TELEMETRY": "true", "MLFLOW_SERVER_ENABLE_JOB_EXECUTION": "false"}
+    # `mlflow server` starts the same application with these variables, after it has imported all of it once more.
+    command = [sys.executable, "-m", "uvicorn", "--host=127.0.0.1", f"--port={port}", "mlflow.server.fastapi_app:app"]
+    environment = os.environ | {
+        "_MLFLOW_SERVER_FILE_STORE": f"sqlite:///{folder}/mlflow.db",
+        "_MLFLOW_SERVER_SERVE_ARTIFACTS": "true",
+        "_MLFLOW_SERVER_ARTIFACT_ROOT": "mlflow-artifacts:/",
+        "_MLFLOW_SERVER_ARTIFACT_DESTINATION": str(folder / "files"),
+        "MLFLOW_DISABLE_TELEMETRY": "true",
+        "MLFLOW_SERVER_ENABLE_JOB_EXECUTION": "false",
+    }
     with (folder / "mlflow.log").open("ab") as log:
-        server = subprocess.Popen(
-            [*command, *stores], stdout=log, stderr=log, env=environment, cwd=folder, start_new_session=True
-        )
+        server = subprocess.Popen(command, stdout=log, stderr=log, env=environment, cwd=folder, start_new_session=True)
     address = f"http://127.0.0.1:{port}"
 
     def is_up() -> bool:
@@ -45,6 +50,8 @@ def mlflow_server(folder: Path) -> Iterator[str]:
 
     try:
         wait_until("MLflow is up", is_up)
+        # The first request that needs the database creates it, which takes longer than a tracker waits.
+        urllib.request.urlopen(f"{address}/api/2.0/mlflow/experiments/get?experiment_id=0").close()
         yield address
     finally:
         os.killpg(server.pid, signal.SIGKILL)

@@ -19,7 +19,7 @@ from fedward_cli import api
 from fedward_cli.records import read_result
 from fedward_cli.study.patients import search_run
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.usefixtures("dataset_server")]
 
 
 @pytest.fixture(scope="module")

@@ -14,7 +14,7 @@ from tests.unit.imaging.classification.factories import published_backbone, writ
 from fedward_cli import api
 from fedward_cli.report.comparison import RunComparison
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.usefixtures("dataset_server")]
 
 SHORT = ("--rounds=1", "--set=evaluation.metric=dice", "--set=training.optimizer.lr=0.6")
 

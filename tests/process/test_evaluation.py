@@ -2,31 +2,29 @@
 
 import csv
 import json
-import subprocess
-import sys
 
 import numpy as np
 import pytest
 from sklearn.metrics import roc_auc_score
 from tests.process import study_program
+from tests.process.in_process import fedward
 
 from fedward_cli.folders.run import Folder
 from fedward_cli.records import read_result
 from fedward_server.export import reading
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.usefixtures("dataset_server")]
 
 TRAINING = ("north", "south", "west")
 
 
 def run_study(root):
-    command = [sys.executable, "-m", "fedward_cli.main", "run", study_program.__file__, "--rounds=2", "--out=out"]
+    command = ["run", study_program.__file__, "--rounds=2", "--out", root / "out"]
     command += ["--test-fraction=0.4", "--train-alone", "--set=evaluation.metric=auc", "--set=aggregation.secure=true"]
     for site in study_program.SITES:
         (root / site).mkdir()
-        command += ["--site" if site in TRAINING else "--external-site", f"{site}={site}"]
-    done = subprocess.run(command, cwd=root, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
+        command += ["--site" if site in TRAINING else "--external-site", f"{site}={root / site}"]
+    fedward(*command)
     return Folder(root / "out")
 
 

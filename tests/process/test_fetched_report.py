@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pytest
 import yaml
+from hack import forks
 from tests.process.toy_federation import PROGRAM
 from typer.testing import CliRunner
 
@@ -22,6 +23,7 @@ from fedward_cli.cluster.fetch import fetch
 from fedward_cli.cluster.kubectl import ClusterError
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
+from fedward_cli.local.processes import SERVICES
 from fedward_cli.main import app
 from fedward_cli.records import METRICS, Result, read_result, read_rounds
 from fedward_cli.report.content import Report
@@ -76,7 +78,7 @@ class Cluster:
     def pipe(self, arguments: list[str]):
         self.commands.append("exec")
         module = arguments[arguments.index("-m") + 1 :]
-        command = [sys.executable, "-m", *module, "--state", str(self.volume), "--plan", str(self.volume / "plan.json")]
+        command = [*forks.python(SERVICES), *module, "--state", self.volume, "--plan", self.volume / "plan.json"]
         with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
             if self.cuts:
                 yield io.BytesIO(cut_after(process.stdout.read(), self.cuts.pop(0)))

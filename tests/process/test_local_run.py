@@ -14,7 +14,9 @@ import numpy as np
 import pytest
 from hack.kube.waiting import wait_until
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
+from tests.process.in_process import fedward
 from tests.process.toy_federation import PAUSING_PROGRAM, PROGRAM, documents, federate
+from tests.unit.cli import invoking
 from tests.unit.cli.local.processes import is_alive
 
 from fedward_cli.errors import InputError
@@ -68,8 +70,9 @@ def wait_for_the_end_of(pids: list[int]) -> None:
     wait_until("the processes have ended with their run", lambda: not any(map(is_alive, pids)))
 
 
-def run(*arguments: object) -> subprocess.CompletedProcess[str]:
-    return subprocess.run([*FEDWARD, "run", *map(str, arguments)], capture_output=True, text=True, check=False)
+def with_own_servers() -> dict[str, str]:
+    """Return the variables of a command that starts and stops its own fork servers, as a user's does."""
+    return {name: value for name, value in os.environ.items() if name != SHARED_FORKSERVERS}
 
 
 def until(started: subprocess.Popen[str], text: str) -> None:
@@ -77,7 +80,6 @@ def until(started: subprocess.Popen[str], text: str) -> None:
     assert any(text in line for line in iter(started.stdout.readline, "")), f"the run ended without {text!r}"
 
 
-@pytest.mark.usefixtures("own_servers")
 def test_a_program_and_its_saved_job_train_the_same_model(tmp_path: Path) -> None:
     sites = []
     for name in ("north", "south"):
@@ -85,11 +87,12 @@ def test_a_program_and_its_saved_job_train_the_same_model(tmp_path: Path) -> Non
         sites += ["--site", f"{name}={tmp_path / name}"]
     out, job = tmp_path / "out", tmp_path / "job.yaml"
 
-    ran = run(PROGRAM, *sites, "--rounds", 2, "--out", out)
-    saved = run(PROGRAM, *sites, "--rounds", 2, "--save", job)
-    again = run(job, *sites, "--out", tmp_path / "again")
+    command = [*FEDWARD, "run", str(PROGRAM), *sites, "--rounds=2", f"--out={out}"]
+    ran = subprocess.run(command, env=with_own_servers(), capture_output=True, text=True, check=False)
+    fedward("run", PROGRAM, *sites, "--rounds=2", "--save", job)
+    fedward("run", job, *sites, "--out", tmp_path / "again")
 
-    assert (ran.returncode, saved.returncode, again.returncode) == (0, 0, 0), ran.stderr + saved.stderr + again.stderr
+    assert ran.returncode == 0, ran.stderr
     assert "Training, round " in ran.stdout
     assert "the mean over the sites" in ran.stdout
     assert (out / "program" / "toy_program.py").read_text() == PROGRAM.read_text()
@@ -180,7 +183,7 @@ def test_an_interrupted_run_continues_to_the_same_model(tmp_path: Path) -> None:
     for pause in pauses.values():
         pause.touch()
     # The run's own fork servers must end with it too.
-    environment = {name: value for name, value in os.environ.items() if name != SHARED_FORKSERVERS}
+    environment = with_own_servers()
 
     stopped = subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=environment)
     wait_until("round 1 is closed", lambda: read_closed(out) or stopped.poll() is not None)
@@ -209,18 +212,20 @@ def test_an_interrupted_run_continues_to_the_same_model(tmp_path: Path) -> None:
     assert all(verify(out / "audit" / site).is_intact for site in ("north", "south"))
 
 
-def test_a_failure_of_a_program_is_reported_without_patient_data(tmp_path: Path) -> None:
+def test_a_failure_of_a_program_is_reported_without_patient_data(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
+) -> None:
     program = tmp_path / "failing.py"
     program.write_text(FAILING)
     (tmp_path / "data").mkdir()
     sites = [part for name in ("north", "south") for part in ("--site", f"{name}={tmp_path / 'data'}")]
 
-    ran = run(program, *sites, "--out", tmp_path / "out")
+    assert invoking.fedward(monkeypatch, "run", program, *sites, "--out", tmp_path / "out") == 1
 
+    printed = capfd.readouterr()
     why = "KeyError in failing.py, line 8; the site's log has the details"
-    assert ran.returncode == 1
-    assert ran.stdout.count("Traceback") + ran.stdout.count("KeyError: 'patient 17'") == 1
-    assert f"warning: north: {why}" in ran.stderr
+    assert printed.out.count("Traceback") + printed.out.count("KeyError: 'patient 17'") == 1
+    assert f"warning: north: {why}" in printed.err
     result = json.loads((tmp_path / "out" / "result.json").read_text())
     assert (result["failure"]["reason"], result["problems"][0]["detail"]) == ("QuorumLost", why)
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 import signal
 import subprocess
-import sys
 import threading
 from datetime import UTC, datetime
 from pathlib import Path
@@ -13,6 +12,7 @@ from typing import Any
 
 import pytest
 import requests
+from hack import forks
 from hack.kube.control_plane import free_ports, listens
 from hack.kube.waiting import wait_until
 from mlflow import MlflowClient, MlflowException
@@ -42,6 +42,14 @@ def out(tmp_path: Path) -> Path:
     folder.make()
     write_plan(folder.out, f"uid-of-{tmp_path.name}")
     return folder.out
+
+
+@pytest.fixture
+def tracker_command(share: forks.Share, proxy: FaultyProxy, out: Path) -> list[str]:
+    """Forks the tracker from a server that has imported MLflow, with the variables that `proxy` has set."""
+    modules = ["fedward_cli.tracking.track", "fedward_cli.tracking.mlflow_run"]
+    share(modules)
+    return [*forks.python(modules), "fedward_cli.tracking", str(out)]
 
 
 def write_plan(out: Path, uid: str) -> None:
@@ -235,11 +243,12 @@ def test_wrong_credentials_are_reported_and_right_ones_accepted(
     logged(out, proxy).check(rounds=1)
 
 
-def test_a_killed_logger_causes_no_gaps_or_duplicates(out: Path, proxy: FaultyProxy) -> None:
+def test_a_killed_logger_causes_no_gaps_or_duplicates(
+    out: Path, proxy: FaultyProxy, tracker_command: list[str]
+) -> None:
     write_rounds(out, 1, 5, evaluated=True)
     end(out)
     (out / "run" / "tracking.json").write_text(f'{{"mlflow": {{"uri": "{proxy.address}"}}}}')
-    command = [sys.executable, "-m", "fedward_cli.tracking", str(out)]
     stopped, seen = threading.Event(), [0]
 
     def kill_at_the_fourth(request: str) -> bool:
@@ -251,9 +260,9 @@ def test_a_killed_logger_causes_no_gaps_or_duplicates(out: Path, proxy: FaultyPr
         return True
 
     proxy.after = kill_at_the_fourth
-    process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
+    process = subprocess.Popen(tracker_command, stdout=subprocess.PIPE, text=True)
     assert process.wait() == -signal.SIGKILL
-    again = subprocess.run(command, stdout=subprocess.PIPE, text=True)
+    again = subprocess.run(tracker_command, stdout=subprocess.PIPE, text=True)
     assert (again.returncode, "logged to" in again.stdout) == (0, True), again.stdout
     found = Logged(proxy, "research/toy", f"uid-of-{out.parent.name}")
     found.check(rounds=5)
@@ -311,14 +320,12 @@ def test_a_host_name_that_the_server_does_not_allow_is_not_blamed_on_credentials
     assert "--allowed-hosts" in explain(refused.value)
 
 
-def test_the_tracker_counts_failures_in_its_metrics(out: Path, proxy: FaultyProxy) -> None:
+def test_the_tracker_counts_failures_in_its_metrics(out: Path, proxy: FaultyProxy, tracker_command: list[str]) -> None:
     proxy.password = "ada:a secret"
     end(out)
     (out / "run/tracking.json").write_text(f'{{"mlflow": {{"uri": "{proxy.address}"}}}}')
     (port,) = free_ports(1)
-    with subprocess.Popen(
-        [sys.executable, "-m", "fedward_cli.tracking", out, f"--metrics=127.0.0.1:{port}"]
-    ) as tracker:
+    with subprocess.Popen([*tracker_command, f"--metrics=127.0.0.1:{port}"]) as tracker:
         wait_until("it serves metrics", lambda: listens(port))
         wait_until(
             "a failure is counted",

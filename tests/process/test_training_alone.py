@@ -10,7 +10,7 @@ from tests.process.patient_traces import files_naming
 from fedward_cli.folders.run import Folder
 from fedward_node.gateway.audit_log.audit import read_records
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.usefixtures("dataset_server")]
 
 PROGRAM = """
 import json

@@ -4,19 +4,19 @@ import asyncio
 import json
 import os
 import signal
-import sys
 import urllib.error
 import urllib.request
 from datetime import timedelta
 
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
+from hack import forks
 from hack.federation.gateway import write_kubectl
 from hack.kube.waiting import wait_until
 from tests.process.in_process import fedward
 from tests.unit.node.factories import refusal_of
 
-from fedward_cli.local.processes import Ports
+from fedward_cli.local.processes import SERVICES, Ports
 from fedward_node.gateway.audit_log.audit import AuditLog, read_genesis, verify
 from fedward_protocol.datasets.cohort import KEY_FILE
 from fedward_protocol.plan import Model, Script
@@ -39,14 +39,21 @@ for task in fedward.connect(model, training_cases=20, validation_cases=5):
 
 
 @pytest.fixture
-async def start(tmp_path):
-    """Start processes, which are killed after the test."""
+def python(share):
+    """Return what takes the place of `python -m`. The test of a whole job starts its processes as in a pod instead."""
+    share(SERVICES)
+    return forks.python(SERVICES)
+
+
+@pytest.fixture
+async def start(tmp_path, python):
+    """Start modules as processes, which are killed after the test."""
     started = []
 
     async def start(*arguments):
         environment = {**os.environ, "OMP_NUM_THREADS": "1"}
         log = (tmp_path / f"log-{len(started)}").open("wb")
-        process = await asyncio.create_subprocess_exec(sys.executable, *arguments, stderr=log, env=environment)
+        process = await asyncio.create_subprocess_exec(*python, *arguments, stderr=log, env=environment)
         started.append(process)
         return process
 
@@ -69,7 +76,7 @@ async def gateway(site, start, tmp_path):
         address, site.probes = ports.reserve(), ports.reserve()
         site.port = int(address.rpartition(":")[2])
         options = [f"--{name}={tmp_path / file}" for name, file in files.items()]
-        yield lambda: start("-m", "fedward_node.gateway", f"--listen={address}", f"--metrics={site.probes}", *options)
+        yield lambda: start("fedward_node.gateway", f"--listen={address}", f"--metrics={site.probes}", *options)
 
 
 @pytest.fixture
@@ -82,11 +89,12 @@ def trainer(site, start, tmp_path):
         (tmp_path / "ca.pem").write_bytes(site.authority.ca_pem)
         files = {"plan": "plan.json", "job-token": "job-token", "data": "", "state": "trainer", "gateway-ca": "ca.pem"}
         options = [f"--{name}={tmp_path / file}" for name, file in files.items()]
-        return await start("-m", "fedward_node.trainer", "run", f"--gateway=127.0.0.1:{site.port}", *options)
+        return await start("fedward_node.trainer", "run", f"--gateway=127.0.0.1:{site.port}", *options)
 
     return trainer
 
 
+@pytest.mark.parametrize("python", [forks.PLAIN], ids=["as in a pod"])
 async def test_a_job_completes_and_sigterm_stops_the_gateway(site, hub, gateway, trainer, model):
     ref = pb.ModelRef(round=0, digest=model[1], nbytes=model[0].stat().st_size)
     hub.instruction = pb.HubMessage(train=pb.Train(round=1, model=ref))

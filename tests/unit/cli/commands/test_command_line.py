@@ -1,6 +1,5 @@
 """The `fedward` command from the outside: exit codes, messages, and what `--help` imports."""
 
-import os
 import re
 import subprocess
 import sys
@@ -12,6 +11,7 @@ from tests.unit.cli import runs
 from tests.unit.cli.invoking import fedward
 from typer.testing import CliRunner
 
+from fedward_cli.cluster import kubectl
 from fedward_cli.main import app
 from fedward_node.gateway.audit_log.audit import AuditLog
 
@@ -71,11 +71,15 @@ def test_an_unknown_command_or_option_is_refused_by_name(typed, word, command):
 
 
 @pytest.mark.parametrize("typed", ["--context hub doctor", "doctor --context hub", "doctor --context=hub"])
-def test_the_context_may_stand_before_or_after_the_command(typed, tmp_path):
+def test_the_context_may_stand_before_or_after_the_command(typed, tmp_path, monkeypatch):
     (tmp_path / "kubectl").write_text(f'#!/bin/sh\necho "$@" > {tmp_path}/arguments\nexit 1\n')
     (tmp_path / "kubectl").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
 
-    subprocess.run([sys.executable, "-m", "fedward_cli.main", *typed.split()], env=os.environ | {"PATH": str(tmp_path)})
+    try:
+        fedward(monkeypatch, *typed.split())
+    finally:
+        kubectl.use(None, None)
 
     assert "--context hub" in (tmp_path / "arguments").read_text()
 

@@ -1,8 +1,6 @@
 """`fedward predict` with DICOM in and DICOM-SEG or RTSTRUCT out."""
 
 import hashlib
-import subprocess
-import sys
 from pathlib import Path
 
 import highdicom
@@ -90,15 +88,14 @@ def test_an_optional_channel_is_still_needed_by_a_model_that_always_had_it():
 
 
 @pytest.mark.parametrize("removed", ["rtstruct", "seg"])
-def test_importing_either_result_of_a_tilted_series_gives_the_same_voxels(removed):
+def test_importing_either_result_of_a_tilted_series_gives_the_same_voxels(removed, command):
     tilted = OBLIQUE.copy()
     tilted[:, 2] += 0.3 * tilted[:, 1]
     write_series("export/ct", IMAGE, tilted)
     assert predict(untrained(), "export/ct", "--out=export/out", "--rtstruct") == 0
     Path(f"export/out/ct_series1.{removed}.dcm").unlink()
     Path("rules.yaml").write_text("labels: {spleen: spleen, lobe: Liver_lobe, kidney: kidney}\nusePredictions: true")
-    fedward = Path(sys.executable).with_name("fedward")
-    subprocess.run([fedward, "data", "import", "export", "data", "--rules=rules.yaml", "--state=state"], check=True)
+    command("data", "import", "export", "data", "--rules=rules.yaml", "--state=state", "--workers=1")
     (imported,) = Path("data/labelsTr").iterdir()
     expected = voxels("export/out/ct_series1.nii.gz")
     assert expected.any()
@@ -175,7 +172,7 @@ def test_a_channel_named_op_takes_an_opposed_phase_mri_as_well_as_a_photograph()
 def test_an_imported_photograph_gives_the_result_of_its_png(command):
     write_photograph("export/eye.dcm")
     Image.fromarray(PHOTOGRAPH).save("same.png")
-    command("data", "import", "export", "imported", "--state", "state")
+    command("data", "import", "export", "imported", "--state", "state", "--workers=1")
     assert predict(untrained(("red", "green", "blue"), patch=[16, 16]), "imported", "same.png", "--out=out") == 0
     [result] = Path("out").glob("p*.nii.gz")
     assert np.array_equal(nibabel.load(result).get_fdata()[:, :, 0].T, Image.open("out/same.png"))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import copy
 import random
 
 import pytest
@@ -16,6 +15,11 @@ from fedward_operator.kube.election import LEASE_DURATION_S, LeaderElection, Lea
 from fedward_operator.kube.kinds import LEASE
 
 
+def copy_of(lease):
+    """The simulations copy many thousand Leases, for which `deepcopy` is too slow."""
+    return {name: dict(part) if isinstance(part, dict) else part for name, part in lease.items()}
+
+
 class ApiServer:
     """Stores one Lease with its version."""
 
@@ -24,9 +28,9 @@ class ApiServer:
 
     def write(self, manifest):
         self.version += 1
-        self.lease = copy.deepcopy(manifest)
+        self.lease = copy_of(manifest)
         self.lease["metadata"] = {**self.lease["metadata"], "resourceVersion": str(self.version)}
-        return copy.deepcopy(self.lease)
+        return copy_of(self.lease)
 
     @property
     def spec(self):
@@ -83,7 +87,7 @@ class LeaseClient:
     def _get(self):
         if self.server.lease is None:
             raise ApiError(404, "NotFound", "")
-        return copy.deepcopy(self.server.lease)
+        return copy_of(self.server.lease)
 
     def _create(self, manifest):
         if self.server.lease is not None:

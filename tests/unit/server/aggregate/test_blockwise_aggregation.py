@@ -79,7 +79,7 @@ def test_repetition_and_order_of_updates_do_not_change_the_result(rule, a_round)
 @pytest.mark.parametrize("rule", ALL_RULES, ids=lambda rule: rule.algorithm)
 def test_the_block_size_does_not_change_the_result(rule, a_round, monkeypatch):
     whole = a_round.close(rule)
-    monkeypatch.setattr(aggregation, "LARGEST_BLOCK", 7)
+    monkeypatch.setattr(aggregation, "LARGEST_BLOCK", 37)  # cuts the weights and the variances unevenly
     monkeypatch.setattr(aggregation, "SMALLEST_BLOCK", 1)
     if isinstance(rule, NormClippedMean):  # its norm is a float64 sum whose last bits may depend on the blocks
         assert a_round.close(rule).shares == whole.shares
@@ -171,5 +171,5 @@ def test_memory_depends_on_neither_sites_nor_model(rule, tmp_path):
     model, update = TensorFile(tmp_path / "model"), TensorFile(tmp_path / "update")
     contributions = [Update(f"site-{number:03}", update, 1) for number in range(64)]
     moments = moment_paths(rule, tmp_path)
-    peak = peak_memory(lambda: aggregate(rule, contributions, model, (), tmp_path / "next", moments))
-    assert peak < 20 << 20  # the updates together are 256 MB
+    limit = 20 << 20  # the updates together are 256 MB
+    assert peak_memory(lambda: aggregate(rule, contributions, model, (), tmp_path / "next", moments), limit) < limit
