@@ -79,7 +79,6 @@ def test_helm_test_waits_for_the_check_and_prints_its_log(federation, installed,
         assert names(plane, f"/api/v1/namespaces/{installed}/pods?labelSelector=app.kubernetes.io/component=check")
 
 
-@pytest.mark.thorough
 def test_the_gpu_check_runs_in_a_restricted_pod_with_the_policys_gpu(federation, installed):
     plane, kubectl = federation.hospital, kubectl_of(federation.hospital)
     kubectl(["label", "namespace", installed, "pod-security.kubernetes.io/enforce=restricted"])

@@ -15,7 +15,7 @@ from hack.kube.waiting import PATIENCE_S
 from fedward_cli.cluster.fetch import reader_pod
 from fedward_operator.pods import restricted_container, restricted_pod
 
-pytestmark = [pytest.mark.cluster, pytest.mark.thorough]
+pytestmark = pytest.mark.cluster
 
 SINCE = "2026-03-01T12:00:00Z"
 
@@ -136,6 +136,7 @@ def test_a_researcher_sees_the_problems_of_a_job(hub_of):
     assert (done.returncode, "site west: ImageNotAllowed: the policy allows no image" in done.stdout) == (0, True)
 
 
+@pytest.mark.thorough
 def test_a_watch_ends_with_the_job_and_exits_with_its_outcome(hub_of):
     hub_of.make("brain", TRAINS)
     with hub_of.watching("brain") as watching:
@@ -151,6 +152,7 @@ def test_a_watch_ends_with_the_job_and_exits_with_its_outcome(hub_of):
     assert hub_of.fedward("watch", "brain", "-n", hub_of.namespace).returncode == 0
 
 
+@pytest.mark.thorough
 def test_a_watch_of_a_deleted_or_missing_job_exits_with_2(hub_of):
     absent = hub_of.fedward("watch", "nobody", "-n", hub_of.namespace)
     assert (absent.returncode, "there is no job nobody in the namespace" in absent.stderr) == (2, True)
@@ -162,6 +164,7 @@ def test_a_watch_of_a_deleted_or_missing_job_exits_with_2(hub_of):
     assert (watching.returncode, "brain was deleted" in errors) == (2, True)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("command", ["watch", "report"])
 def test_a_missing_permission_is_named_with_a_link_to_the_documentation(hub_of, command):
     done = hub_of.fedward(command, "brain", "-n", "default")
@@ -170,6 +173,7 @@ def test_a_missing_permission_is_named_with_a_link_to_the_documentation(hub_of, 
     assert "docs/how-to/hub-admin.md#researchers" in done.stderr
 
 
+@pytest.mark.thorough
 def test_a_report_needs_permission_to_create_pods_and_creates_a_restricted_one(hub_of, tmp_path):
     restricted = "pod-security.kubernetes.io/enforce=restricted"
     hub_of.kubectl("label", "namespace", hub_of.namespace, restricted)

@@ -9,7 +9,7 @@ from hack.kube.waiting import wait_until
 from tests.cluster.invitations import Invitation
 from tests.process.tinyproxy import MISSING, PASSWORD, PROGRAM, REFUSED, Tinyproxy
 
-pytestmark = [pytest.mark.cluster, pytest.mark.thorough, pytest.mark.skipif(PROGRAM is None, reason=MISSING)]
+pytestmark = [pytest.mark.cluster, pytest.mark.skipif(PROGRAM is None, reason=MISSING)]
 
 
 @pytest.fixture
@@ -43,6 +43,7 @@ def use_proxy(proxy, monkeypatch):
     return contextlib.contextmanager(environment)
 
 
+@pytest.mark.thorough
 def test_a_hospital_receives_jobs_through_a_proxy_with_a_password_and_after_a_restart_of_it(
     federation, north, proxy, use_proxy
 ):

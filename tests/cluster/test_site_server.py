@@ -18,7 +18,6 @@ from tests.cluster.conftest import control_plane
 
 pytestmark = [
     pytest.mark.cluster,
-    pytest.mark.thorough,
     pytest.mark.skipif(helm() is None, reason=MISSING),
     pytest.mark.skipif(os.geteuid() != 0, reason="installs as root"),
 ]
@@ -102,6 +101,7 @@ def test_the_site_is_installed_and_a_second_run_changes_nothing(plane, install, 
     assert f"ctr images label {EARLIER} io.cri-containerd.pinned=" in log
 
 
+@pytest.mark.thorough
 def test_scans_that_trainers_cannot_read_are_refused_by_name(install, tmp_path):
     secret = tmp_path / "scans/case/t1.nii.gz"
     secret.parent.mkdir(parents=True)
@@ -111,6 +111,7 @@ def test_scans_that_trainers_cannot_read_are_refused_by_name(install, tmp_path):
     assert "case/t1.nii.gz" in errors
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("gpus", "message"),
     [

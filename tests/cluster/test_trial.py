@@ -9,7 +9,7 @@ from hack.federation.helm import ROOT
 from hack.federation.operators import make, names
 from hack.federation.trial import MARK
 
-pytestmark = [pytest.mark.cluster, pytest.mark.thorough]
+pytestmark = pytest.mark.cluster
 
 NAMESPACES = "/api/v1/namespaces"
 

@@ -67,6 +67,26 @@ def test_pooled_and_alone_are_scored_on_the_federations_test_patients(study):
     assert "Dice on 6 test patients" in study.printed
 
 
+def test_python_gets_the_commands_scores_and_the_finished_runs(study):
+    comparison = api.compare(
+        PROGRAM,
+        sites={name: study.folder / name for name in BRIGHTNESS},
+        rounds=2,
+        test_fraction=0.3,
+        settings={"evaluation.metric": "dice", "training.optimizer.lr": 0.6},
+        out=study.folder / "out",
+        quiet=True,
+    )
+
+    overall = {score.variant: score.value for score in comparison.scores if not score.site}
+    for name in ("federated", "pooled", "alone-north", "alone-south"):
+        assert overall[name] == pytest.approx(np.mean(list(dice_of_patients(study, f"{name}-seed-0").values())))
+        assert comparison.runs[name, 0].folder == study.runs / f"{name}-seed-0"
+    assert "Dice on 6 test patients" in str(comparison)
+    assert f">{overall['federated']:.3f}" in comparison._repr_html_()
+    assert comparison.report.exists()
+
+
 def test_pooled_training_has_the_sites_own_splits(study):
     for split in ("validation", "test"):
         assert cases_of(study.runs / "pooled-seed-0", split) == cases_of(study.runs / "federated-seed-0", split)

@@ -2,13 +2,16 @@
 
 import asyncio
 import os
+import re
 import shutil
+import subprocess
 
 import pytest
 from hack.kube.waiting import wait_until
 from safetensors.numpy import save_file
 from tests import releases
 from tests.process.frameworks.sites import Site, installed, preloaded
+from tests.unit.node.example_data import write_made_up
 
 from fedward import forkserver
 from fedward_protocol.reasons import RefusedError
@@ -107,6 +110,19 @@ async def test_a_training_resumes_from_the_checkpoint_of_the_last_release(tmp_pa
 
     assert site.difference(3, "plain") == 0
     assert site.warnings() == []
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("example", ["with_lightning.py", "with_hugging_face.py"])
+def test_an_example_reports_the_scores_that_its_function_computes(tmp_path, example):
+    write_made_up("slices", tmp_path / "north")
+    variables = os.environ | {"FEDWARD_DATA": str(tmp_path / "north"), "FEDWARD_ROUNDS": "1"}
+    command = [*forkserver.CLIENT, releases.ROOT / "examples/frameworks" / example]
+
+    done = subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, text=True, check=False)
+
+    assert done.returncode == 0, done.stderr
+    assert re.search(r"last model: .*\baccuracy [01]", done.stderr), done.stderr
 
 
 @thorough

@@ -44,6 +44,23 @@ def test_a_job_with_fedprox_refuses_a_program_that_ignores_the_proximal_term():
         task.submit({"w": model["w"] + 1}, 12)
 
 
+@pytest.mark.torch
+def test_the_proximal_term_pulls_a_model_back_to_the_global_one():
+    import torch
+
+    fedward.job().plan["training"]["proximal"] = 0.1
+    model = torch.nn.Linear(2, 1, bias=False)
+    task = next(iter(fedward.connect(model)))
+    task.load(model)
+    model.weight.data += torch.tensor([3.0, -4.0])
+
+    term = task.proximal_term(model)
+    term.backward()
+
+    assert term.item() == pytest.approx(0.1 / 2 * 25)
+    assert model.weight.grad[0].tolist() == pytest.approx([0.3, -0.4])
+
+
 def test_a_program_that_only_counts_needs_no_weights(capsys):
     task, model = first_task()
     with pytest.warns(UserWarning, match="no weight changed"):

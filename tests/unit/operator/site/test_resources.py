@@ -58,6 +58,13 @@ def test_pods_have_no_token_and_read_only_data(pod):
     assert container["terminationMessagePolicy"] == "File", "a log may contain names of patients"
 
 
+def test_a_trainers_job_and_pod_have_the_annotations_of_the_policy():
+    annotations = {"cluster-autoscaler.kubernetes.io/safe-to-evict": "false"}
+    job = resources.trainer_job(OWNER, JOB, ADMITTED, policy(trainerAnnotations=annotations), "0" * 32, SETTINGS)
+    assert annotations.items() <= job["metadata"]["annotations"].items()
+    assert annotations.items() <= job["spec"]["template"]["metadata"]["annotations"].items()
+
+
 def test_pods_have_the_groups_that_may_read_their_dataset():
     read_by_group = {"name": "brats", "volume": VOLUME, "supplementalGroups": [5000]}
     for pod in (trainer(supplemental_groups=(5000,)), inspection(datasets=[read_by_group])):
