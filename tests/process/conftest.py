@@ -8,7 +8,7 @@ from datetime import datetime
 from pathlib import Path
 
 import pytest
-from hack.forks import Share
+from hack.forks import Share, forked_programs
 from tests.process.hospital import Hospital
 from tests.process.mlflow_proxy import FaultyProxy, mlflow_server
 from tests.process.toy_federation import federate
@@ -51,6 +51,13 @@ def dataset_server(share: Share) -> Iterator[None]:
     plain.symlink_to(reading)
     yield
     aside.replace(plain)
+
+
+@pytest.fixture
+def forked(share: Share) -> Iterator[None]:
+    """The programs that the test starts by itself are forks, as in a local run. Otherwise they start as in a pod."""
+    with forked_programs(share([])):
+        yield
 
 
 @pytest.fixture

@@ -58,6 +58,7 @@ WRAPPED = """def transform():
     ],
     ids=["in a library", "refused", "wrapped", "printed"],
 )
+@pytest.mark.usefixtures("forked")
 async def test_the_place_is_the_programs_own_line_behind_an_error(tmp_path, work, place):
     async with started(tmp_path, SMALL.format(work=work), w=(2, 2)) as program:
         with pytest.raises(CrashedError) as raised:

@@ -71,13 +71,6 @@ for task in fedward.connect(model):
 
 
 @pytest.fixture
-def forked(share):
-    """The test's programs are forks, as in a local run. Those of the other tests start as in a pod."""
-    with forked_programs(share([])):
-        yield
-
-
-@pytest.fixture
 def forked_with_torch(share):
     with forked_programs(share(["torch"])):
         yield
@@ -155,6 +148,7 @@ async def test_the_next_task_runs_after_a_stopped_one_if_the_program(tmp_path, m
     assert result.samples == 8
 
 
+@pytest.mark.usefixtures("forked")
 async def test_the_next_task_runs_after_one_that_was_cancelled_while_the_program_started_again(tmp_path):
     gate = tmp_path / "gate"  # opening it waits for the other side
     os.mkfifo(gate)
@@ -295,6 +289,7 @@ def test_a_site_that_lost_its_local_tensors_leaves_the_job(tmp_path):
     assert "LocalLayersLost" in (tmp_path / "out/logs/aggregator.log").read_text()
 
 
+@pytest.mark.usefixtures("forked")
 async def test_a_site_that_starts_late_begins_with_the_initial_local_tensors(tmp_path, capfd):
     text = SMALL.format(work="model['head.w'] += 1").replace('{"w"', '{"head.w"')
     async with started(tmp_path, text, **{"head.w": (2, 2)}) as program:

@@ -2,6 +2,7 @@
 
 import functools
 import importlib.metadata
+import json
 import os
 import re
 import shlex
@@ -16,6 +17,21 @@ from tests.unit.cli import runs
 from tests.unit.cli.importing.exports import LIVER, assert_labels, write_study
 from tests.unit.cli.scans import write_site
 from tests.unit.project.locks import locked
+
+IN_TURN = """
+import contextlib, io, json, sys
+from fedward_cli.main import main
+
+results = []
+for arguments in json.loads(sys.argv[1]):
+    sys.argv = ["fedward", *arguments]
+    with contextlib.redirect_stdout(io.StringIO()) as out, contextlib.redirect_stderr(io.StringIO()) as err:
+        try:
+            main()
+        except SystemExit as ended:
+            results.append([ended.code, out.getvalue(), err.getvalue()])
+print(json.dumps(results))
+"""
 
 distributions = functools.cache(importlib.metadata.packages_distributions)
 
@@ -63,13 +79,24 @@ def fedward(tmp_path):
     return run
 
 
-def test_cli_checks_plans_saves_and_reports(fedward, tmp_path):
-    site = write_site(tmp_path / "north")
-    fedward("cli", "data", "check", "north")
-    fedward("cli", "run", site, "--save", "job.yaml")
-    fedward("cli", "report", runs.write(tmp_path / "out", runs.result()))
+def run_in_turn(extras, folder, commands, code=0):
+    """Run several commands in one interpreter that has only these extras, and return each as a completed process."""
+    command = [FEDWARD[0], "-c", IN_TURN, json.dumps(commands, default=str)]
+    done = subprocess.run(command, env=environment_of(extras, folder), cwd=folder, capture_output=True, text=True)
+    assert done.returncode == 0, done.stderr
+    results = []
+    for arguments, ending in zip(commands, json.loads(done.stdout), strict=True):
+        results.append(subprocess.CompletedProcess(arguments, *ending))
+        assert results[-1].returncode == code, results[-1]
+    return results
 
-    planned = fedward("cli", "plan", site)
+
+def test_cli_checks_plans_saves_and_reports(tmp_path):
+    site = write_site(tmp_path / "north")
+    out = runs.write(tmp_path / "out", runs.result())
+    commands = [["data", "check", "north"], ["run", site, "--save", "job.yaml"], ["report", out], ["plan", site]]
+
+    *_, planned = run_in_turn("cli", tmp_path, commands)
 
     choices = {each["field"]: each for each in yaml.safe_load(planned.stdout)["choices"]}
     assert choices["training.patch"]["value"] == [16, 16, 16]
@@ -90,9 +117,11 @@ def test_the_commands_image_runs_the_example_of_an_import(fedward, tmp_path):
     assert_labels(tmp_path / "dataset", {1: {"liver": LIVER}})
 
 
-@pytest.mark.parametrize("words", ["approve", "invite north", "doctor", "watch job", "report job"])
-def test_commands_for_clusters_need_only_cli_and_kubectl(words, fedward):
-    assert "needs kubectl" in fedward("cli", *words.split(), code=2).stderr
+def test_commands_for_clusters_need_only_cli_and_kubectl(tmp_path):
+    commands = [["approve"], ["invite", "north"], ["doctor"], ["watch", "job"], ["report", "job"]]
+
+    for done in run_in_turn("cli", tmp_path, commands, code=2):
+        assert "needs kubectl" in done.stderr, done
 
 
 @pytest.mark.parametrize(
