@@ -184,13 +184,19 @@ def _survey_usable_sites(job: JobFile, say: Callable[[str], None]) -> SiteData:
             continue
         errors += (with_details(each) for each in found.findings if each.finding.sites == (site,))
         command = check_command(folder, job.job.spec.data)
-        errors.append(_explain_missing_statistics(site, command, found.splits.get(site), min_cases[site]))
+        if lack := _explain_lack_of_patients(site, found.splits.get(site), min_cases[site]):
+            errors.append(lack)
+        elif job.script and job.job.spec.model.auto is None:
+            # The program's own loader may well be able to use these data.
+            errors.append(f"to see how Fedward reads the folder of {site}, run: {command}")
+        else:
+            errors.append(f"{site} has no usable data; for details run: {command}")
     if errors:
         raise InputError(*errors)
     return found
 
 
-def _explain_missing_statistics(site: str, command: str, split: SplitSizes | None, min_cases: int) -> str:
+def _explain_lack_of_patients(site: str, split: SplitSizes | None, min_cases: int) -> str | None:
     if split and split.patients < min_cases:
         return (
             f"{site} cannot take part, because it {describe_lack(min_cases - split.patients)} for its minCases of "
@@ -201,7 +207,7 @@ def _explain_missing_statistics(site: str, command: str, split: SplitSizes | Non
             f"{site} cannot train, because its training split {describe_lack(min_cases - split.training)} for its "
             f"minCases of {min_cases}; hold out fewer patients, or remove {site} from the job"
         )
-    return f"{site} has no usable data; for details run: {command}"
+    return None
 
 
 def _is_automatic(job: JobFile) -> bool:

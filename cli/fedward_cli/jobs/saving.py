@@ -131,14 +131,18 @@ def _conditions(job: JobFile) -> Iterator[str]:
     gpu = spec.resources.gpu
     if gpu is None or not gpu.most:
         yield "The job asks for no GPU. To train on GPUs, add --set resources.gpu.count=1 before hospitals approve it."
-    if job.configuration:
+    if job.configuration and not job.unknown_data:
         auto = job.configuration.given.get("model", {}).get("auto")
         advice = "" if auto is None or auto.get("effort") == "full" else "; for GPUs, save it with --effort full"
         yield f"The file contains the choices for these folders{advice}."
         yield from (f"note: {each}" for each in lost_parts(job.configuration.choices))
     findings = job.site_data.unsolved(spec.data.modalities) if job.site_data else []
     yield from in_full(findings)
-    yield from job.unknown_data_note()
+    if job.unknown_data:
+        yield (
+            "The program must load its files by itself. If it needs federation.cases() instead, run fedward plan "
+            "with the same program and sites to see what is missing."
+        )
     yield from (each.line() for each in job.cautions())
     if job.weights and spec.model.script:
         yield (

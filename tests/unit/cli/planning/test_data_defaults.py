@@ -12,6 +12,7 @@ from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.begun import BegunRun
 from fedward_cli.jobs.loading import load_job
 from fedward_cli.jobs.new_job import plain_spec
+from fedward_cli.jobs.saving import configure_for_hub, save_job
 from fedward_cli.local.attempts import begin
 from fedward_cli.local.numbering import is_run_of
 
@@ -62,6 +63,20 @@ def test_a_program_is_left_alone_with_a_layout_that_only_it_knows(tmp_path):
     assert job.plan().data.format == "files"
     assert job.plan().lacks_channels
     assert job.unknown_data
+
+
+def test_saving_a_program_with_its_own_layout_reports_no_fault_of_the_data(tmp_path):
+    (tmp_path / "north").mkdir()
+    (tmp_path / "north" / "signals.bin").write_bytes(b"\0")
+    job = configure_for_hub(program_on(tmp_path / "north"), print)
+
+    printed = save_job(job, tmp_path / "job.yaml")
+
+    assert "DatasetFormatUnknown" not in printed
+    assert "fedward plan" in printed
+    explanation = "\n".join(job.unknown_data_note())
+    assert "DatasetFormatUnknown" in explanation
+    assert "no usable data" not in explanation
 
 
 def test_a_run_that_left_its_files_to_the_program_resumes_with_its_plan(tmp_path, kidneys):
