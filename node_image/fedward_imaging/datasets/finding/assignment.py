@@ -69,7 +69,9 @@ def assign(folder: CaseTable, read_rows: RowReader, *, is_standard: bool = False
     if is_standard:
         of_patients = tuple(table.path for table in tables.read) if patients.follows_tables else ()
         tables = TableUse(of_patients=of_patients, patients_fault=tables.patients_fault)
-    sources = {**folder.sources, "classes": rows.classes_source, "patients": patients.source, "split": split.source}
+    # A segmentation reads its table only for the patients.
+    classes_source = rows.classes_source if rows.targets else ""
+    sources = {**folder.sources, "classes": classes_source, "patients": patients.source, "split": split.source}
     unread = unread_description_notices(snapshot) + nested_description_notices(folder)
     assigned = replace(
         folder,

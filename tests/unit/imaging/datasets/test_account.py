@@ -40,6 +40,14 @@ def test_each_file_and_column_has_one_role(tmp_path):
     )
 
 
+def test_a_segmentations_table_of_patients_is_no_source_of_classes(tmp_path):
+    nnunet(tmp_path)
+    rows = "".join(f"imagesTr/{name}_0000.nii.gz,P{number // 2}\n" for number, name in enumerate(NAMES))
+    (tmp_path / "labels.csv").write_text(f"image,patient\n{rows}")
+
+    assert survey(tmp_path).account.sources == {"patients": "from labels.csv", "split": "automatic, by patient"}
+
+
 def test_the_declarations_of_patients_and_split_are_named(tmp_path):
     declare(nnunet(tmp_path), patientPattern=r"(case\d)")
     rows = "".join(f"{name};{'val' if name == NAMES[0] else 'train'}\n" for name in NAMES)
