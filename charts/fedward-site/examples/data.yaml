@@ -16,7 +16,7 @@ policy:
     # Models and scores leave without noise, so you rely on their recipients not to work out facts about single
     # patients. For noise instead, see docs/how-to/hospital-admin.md#set-a-privacy-budget.
     exactResults: true
-  retentionDays: 90                 # patients' names and scores are erased this long after a job
+  retentionDays: 90                 # a job's copies of scans and names are erased this long after it
   gpus: {resource: nvidia.com/gpu, count: 1}
   # Reserved for each trainer, unless its job requests less. This fits a machine of 4 cores and 16 GiB.
   limits: {cpu: "3", memory: 12Gi}
