@@ -459,7 +459,7 @@ def predict(
     from fedward_cli.prediction.log import Log
     from fedward_cli.prediction.options import Options
     from fedward_cli.prediction.run import predict_with
-    from fedward_cli.prediction.worker import predict_in_worker, stop_worker
+    from fedward_cli.prediction.worker import predict_in_worker, stop_idle_worker
 
     paths = [inputs] if isinstance(inputs, str | os.PathLike) else list(inputs)
     if not paths:
@@ -480,7 +480,7 @@ def predict(
         # The caller's choice of a GPU holds, and the memory that its torch has cached there stays usable.
         from fedward_imaging.training.device import restoring_settings
 
-        stop_worker()
+        stop_idle_worker()
         with restoring_settings():
             predictions = predict_with(_folder_of(model), options(log=Log(quiet=quiet)))
     else:

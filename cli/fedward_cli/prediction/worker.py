@@ -9,6 +9,7 @@ multiprocessing is not used, because its children import the caller's script aga
 from __future__ import annotations
 
 import atexit
+import gc
 import io
 import os
 import pickle
@@ -36,16 +37,26 @@ _STREAMS = ("stdout", "stderr")
 
 @dataclass(frozen=True, slots=True)
 class _Worker:
-    """A worker, with the folder, the environment and the terminals that it has taken over from its caller."""
+    """A worker, with the environment and the terminals that it has taken over from its caller."""
 
     process: subprocess.Popen[bytes]
-    surroundings: tuple[Path, dict[str, str], list[str]]
+    surroundings: tuple[dict[str, str], list[str]]
 
 
 _workers: dict[int, _Worker] = {}
 """By the ID of the process that started them, so that a fork does not use its parent's."""
 _turn = threading.Lock()
 _sending = threading.RLock()
+
+
+def _renew_locks() -> None:
+    """Replace the locks in a fork, where the threads that may hold them do not exist."""
+    global _turn, _sending
+    _turn = threading.Lock()
+    _sending = threading.RLock()
+
+
+os.register_at_fork(after_in_child=_renew_locks)
 
 
 def predict_in_worker(model: Path, options: Callable[..., Options], *, quiet: bool) -> Predictions:
@@ -63,16 +74,16 @@ def predict_in_worker(model: Path, options: Callable[..., Options], *, quiet: bo
         assert process.stdin is not None
         assert process.stdout is not None
         try:
-            _send(process.stdin, (model, options, quiet))
+            _send(process.stdin, (Path.cwd(), model, options, quiet))
             # Its messages pass through this process, whose streams may lead to a notebook.
             while isinstance(reply := _receive(process.stdout), tuple):
                 stream, text = reply
                 print(text, end="", file=getattr(sys, stream), flush=True)
         except BaseException:
-            stop_worker()
+            _stop_worker()
             raise
         if reply is None:
-            stop_worker()
+            _stop_worker()
             cause = f"the prediction's process ended with code {process.returncode}, perhaps for lack of memory"
             raise ChildProcessError(f"{cause}; repeat the call to resume")
     if isinstance(reply, Exception):
@@ -83,23 +94,35 @@ def predict_in_worker(model: Path, options: Callable[..., Options], *, quiet: bo
 
 def _running_worker() -> subprocess.Popen[bytes]:
     terminals = [name for name in _STREAMS if getattr(getattr(sys, name), "isatty", bool)()]
-    surroundings = (Path.cwd(), dict(os.environ), terminals)
+    # A notebook may have added the folders of Fedward or torch to its search path.
+    environment = {**os.environ, "PYTHONPATH": os.pathsep.join(map(str, sys.path))}
+    surroundings = (environment, terminals)
     worker = _workers.get(os.getpid())
     if worker and worker.surroundings == surroundings and worker.process.poll() is None:
         return worker.process
-    stop_worker()
+    _stop_worker()
     process = subprocess.Popen(  # noqa: S603 - our own program
         [sys.executable, "-P", "-m", "fedward_cli.prediction.worker", *terminals],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
+        env=environment,
         start_new_session=True,  # a second interrupt, from the terminal, would cut its cleaning up short
     )
     _workers[os.getpid()] = _Worker(process, surroundings)
     return process
 
 
+def stop_idle_worker() -> None:
+    """End this process's worker, unless it is predicting for another thread."""
+    if _turn.acquire(blocking=False):
+        try:
+            _stop_worker()
+        finally:
+            _turn.release()
+
+
 @atexit.register
-def stop_worker() -> None:
+def _stop_worker() -> None:
     """Interrupt this process's worker if it has one, and wait until that has removed its temporary files."""
     worker = _workers.pop(os.getpid(), None)
     if worker is None:
@@ -154,7 +177,7 @@ def _serve() -> None:
     os.dup2(2, 1)  # libraries in C also print
     for stream in _STREAMS:
         setattr(sys, stream, _Relay(stream, replies))
-    requests: SimpleQueue[tuple[Path, Callable[..., Options], bool] | None] = SimpleQueue()
+    requests: SimpleQueue[tuple[Path, Path, Callable[..., Options], bool] | None] = SimpleQueue()
     main_thread = threading.get_ident()
 
     def listen() -> None:
@@ -167,11 +190,21 @@ def _serve() -> None:
     with suppress(KeyboardInterrupt):
         threading.Thread(target=listen, daemon=True).start()
         while request := requests.get():
-            model, options, quiet = request
+            folder, model, options, quiet = request
             try:
+                os.chdir(folder)
                 _send(replies, predict_with(model, options(log=Log(quiet=quiet), owns_process=True)))
             except Exception as error:  # noqa: BLE001 - the caller raises it
                 _send(replies, _for_caller(error))
+            _release_gpu_memory()
+
+
+def _release_gpu_memory() -> None:
+    """Return the blocks that torch has cached, which the caller could neither use nor free."""
+    torch = sys.modules.get("torch")
+    if torch and torch.cuda.is_initialized():
+        gc.collect()  # the network may be part of a cycle
+        torch.cuda.empty_cache()
 
 
 def _for_caller(error: Exception) -> Exception:

@@ -4,6 +4,7 @@ import json
 import shutil
 import subprocess
 import sys
+import venv
 from datetime import UTC, datetime
 from types import SimpleNamespace
 
@@ -113,7 +114,7 @@ def test_with_few_validation_patients_scans_are_checked_if_enough_train(study, t
 
 def test_a_program_predicts_alike_with_and_without_torch_and_can_then_use_monais_engines(study, tmp_path):
     program = """
-import contextlib, io, os, sys
+import contextlib, io, multiprocessing, os, sys
 import pytest
 from fedward_cli import api
 
@@ -126,6 +127,10 @@ class Interrupting(io.StringIO):
     def write(self, text):
         raise KeyboardInterrupt
 
+def be_refused():
+    with pytest.raises(api.InputError, match="no such file"):
+        api.predict(sys.argv[1], "absent.png", out="refused")
+
 def assert_no_child():
     with pytest.raises(ChildProcessError):
         os.waitpid(-1, os.WNOHANG)
@@ -136,12 +141,24 @@ assert_no_child()
 
 first = predict("first-call")
 assert "wrote 1 of 1" in first[2]
-with pytest.raises(api.InputError, match="no such file"):
-    api.predict(sys.argv[1], "absent.png", out="refused")
-assert predict("second-call") == first
+be_refused()
 assert "torch" not in sys.modules
 
-import torch
+class CallingMeanwhile(io.StringIO):
+    # Calls during another call, as a second thread can.
+    def write(self, text):
+        if "torch" not in sys.modules:
+            fork = multiprocessing.get_context("fork").Process(target=be_refused, daemon=True)
+            fork.start()
+            fork.join(60)
+            assert fork.exitcode == 0
+            import torch
+            be_refused()
+        return len(text)
+
+with contextlib.redirect_stderr(CallingMeanwhile()):
+    assert predict("second-call") == first
+
 assert predict("with-torch") == first
 assert_no_child()
 import ignite.engine, monai.engines
@@ -149,6 +166,30 @@ assert issubclass(monai.engines.SupervisedEvaluator, ignite.engine.Engine)
 """
     scan = study.data / "imagesTr/case00_0000.png"
     subprocess.run([sys.executable, "-c", program, study.run, scan], cwd=tmp_path, check=True)
+
+
+def test_a_program_predicts_with_its_own_search_path_and_in_its_present_folder(study, tmp_path):
+    program = """
+import os, shutil, sys
+sys.path[:] = sys.argv[2:]
+import pytest
+from fedward_cli import api
+
+os.mkdir("work")
+os.chdir("work")
+with pytest.raises(api.InputError, match="no such file"):
+    api.predict(sys.argv[1], "scans", out="out")
+
+folder = os.getcwd()
+shutil.rmtree(folder)
+os.makedirs(f"{folder}/scans")
+os.chdir(folder)
+with pytest.raises(api.InputError) as refusal:
+    api.predict(sys.argv[1], "scans", out="out")
+assert "no such file" not in str(refusal.value)
+"""
+    venv.create(tmp_path / "empty", symlinks=True)
+    subprocess.run([tmp_path / "empty/bin/python", "-c", program, study.run, *sys.path], cwd=tmp_path, check=True)
 
 
 def test_monai_loads_a_bundle_with_profiles(study):
