@@ -94,7 +94,7 @@ def _installed_schema(run: Kubectl) -> Manifest:
     try:
         schemas = json.loads(run(["get", "--raw", _SCHEMAS]))["components"]["schemas"]
         schema: Manifest = schemas["io.fedward.v1alpha1.SitePolicy"]["properties"]["spec"]
-    except (ClusterError, KeyError) as error:
+    except (ClusterError, KeyError, ValueError) as error:
         raise ReleaseUnreadableError(f"the cluster does not give the defaults of a policy at {_SCHEMAS}") from error
     return schema
 
