@@ -150,12 +150,12 @@ async def test_the_gains_over_training_alone_are_added_by_all_members_or_by_none
         assert as_sums(gains["dice"]) == sums_of(np.concatenate([np.subtract(*pair) for pair in pairs]))
 
 
-@pytest.mark.parametrize("restarted", ["east", "north"], ids=["before its answer", "after its answer"])
 @pytest.mark.parametrize("step", STEPS, ids=Step.Step.Name)
-async def test_a_gateway_can_restart_at_each_step(federation, step, restarted):
+async def test_a_gateway_can_restart_at_each_step_after_or_before_its_answer(federation, step):
     await federation.run_until(step, waiting_for="east")
-    await federation[restarted].restart()
-    await federation.attend(restarted)
+    for restarted in ("north", "east"):
+        await federation[restarted].restart()
+        await federation.attend(restarted)
     federation["east"].is_resumed.set()
 
     assert_summed(federation, await federation.result())
