@@ -53,14 +53,14 @@ OTHERS: dict[str, Peer] = {
 }
 
 
-def allowed(ours: dict[str, Peer], policies: list[Manifest], folder: Path) -> dict[str, str]:
-    """Return what each peer may connect to, as `name:port ...`."""
+def allowed(ours: dict[str, Peer], policies: list[Manifest], folder: Path, *only: str) -> dict[str, str]:
+    """Return what each peer may connect to, as `name:port ...`. With `only`, just these peers are asked."""
     peers = ours | OTHERS
     flows = [
         (source, target, port)
         for source, target in itertools.permutations(peers, 2)
         for port in PORTS
-        if source in ours or target in ours
+        if (source in only if only else source in ours or target in ours)
     ]
     (folder / "policies").mkdir()
     for number, policy in enumerate(policies):
@@ -150,7 +150,9 @@ def test_by_default_a_tracker_reaches_dns_over_tcp_only_in_the_cluster(
     (egress,) = (json.loads(each.partition("=")[2]) for each in operator["args"] if "--tracking-egress=" in each)
     tracker, policy = jobs.tracker("brain", replace(jobs.HUB, tracker_image="t", tracking_egress=egress))
 
-    assert allowed({"tracker": pod("research", jobs.labels(tracker))}, [policy], tmp_path)["tracker"] == f"dns:53{more}"
+    assert allowed({"tracker": pod("research", jobs.labels(tracker))}, [policy], tmp_path, "tracker") == {
+        "tracker": f"dns:53{more}"
+    }
     assert {"ports": [{"port": 53, "protocol": "UDP"}]} in egress
 
 
@@ -160,7 +162,7 @@ def test_without_the_charts_policies_trainers_still_reach_only_the_gateway(tmp_p
         "trainer": pod("fedward", jobs.labels(jobs.training("brain-1"))),
         "gateway": pod("fedward", {"fedward.io/component": "gateway"}),
     }
-    assert allowed(trainer, jobs.network_policies(), tmp_path)["trainer"] == "gateway:8443"
+    assert allowed(trainer, jobs.network_policies(), tmp_path, "trainer")["trainer"] == "gateway:8443"
 
 
 @pytest.mark.parametrize(
@@ -177,14 +179,15 @@ def test_dns_servers_are_reached_at_the_port_that_their_pods_listen_on(
     hub = {"networkPolicy": {"hub": {"cidrs": ["198.51.100.9/32"]}, **DNS, **values.get("networkPolicy", {})}}
     manifests = render("site", values=values | hub)
     gateway = {"gateway": pods_of(manifests, "fedward")["gateway"]}
-    reached = allowed(gateway, list(of_kind(manifests, "NetworkPolicy").values()), tmp_path)["gateway"]
+    reached = allowed(gateway, list(of_kind(manifests, "NetworkPolicy").values()), tmp_path, "gateway")["gateway"]
     assert reached.replace("foreign-proxy:8443 ", "") == servers
 
 
 def test_by_default_dns_may_answer_anywhere_but_not_to_trainers(tmp_path: Path) -> None:
     manifests = render("site")
     ours = pods_of(manifests, "fedward") | {"trainer": pod("fedward", jobs.labels(jobs.training("brain-1")))}
-    reached = allowed(ours, [*of_kind(manifests, "NetworkPolicy").values(), *jobs.network_policies()], tmp_path)
+    policies = [*of_kind(manifests, "NetworkPolicy").values(), *jobs.network_policies()]
+    reached = allowed(ours, policies, tmp_path, "gateway", "trainer")
     assert {f"{name}:53" for name in OTHERS} <= set(reached["gateway"].split())
     assert reached["trainer"] == "gateway:8443"
 

@@ -3,7 +3,6 @@
 import re
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 import yaml
@@ -14,8 +13,6 @@ from typer.testing import CliRunner
 from fedward_cli.cluster import kubectl
 from fedward_cli.main import app
 from fedward_node.gateway.audit_log.audit import AuditLog
-
-EXAMPLES = Path(__file__).parents[4] / "examples"
 
 
 def test_help_imports_nothing_slow_and_lists_every_command():
@@ -99,20 +96,6 @@ def test_a_plan_is_printed_as_yaml(documents, monkeypatch, capsys):
     assert (document["plan"]["rounds"]["count"], document["plan"]["training"]["loss"]) == (3, "DiceFocal")
     assert [each["name"] for each in document["sites"]["south"]["filters"]] == ["normClip"]
     assert "a local run ignores spec.suspend" in output.err
-
-
-@pytest.mark.torch
-def test_settings_without_effect_on_a_bundle_are_noted_and_left_out_of_its_plan(tmp_path, monkeypatch, capsys):
-    settings = ("--site", f"north={tmp_path}", "--set", "training.optimizer.lr=0.5", "--set", "training.localSteps=7")
-
-    assert fedward(monkeypatch, "plan", EXAMPLES / "bundle", *settings) == 0
-
-    output = capsys.readouterr()
-    training = yaml.safe_load(output.out)["plan"]["training"]
-    assert (training["localSteps"], {"optimizer", "patch", "loss"} & training.keys()) == (7, set())
-    ineffective, _, of_policies = output.err.splitlines()
-    assert ineffective == "note: spec.training.optimizer has no effect; the bundle's configuration decides"
-    assert of_policies == "  data.fitSplit: true instead of unset"
 
 
 def test_the_report_of_a_run_is_regenerated(tmp_path, monkeypatch):

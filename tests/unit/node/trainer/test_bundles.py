@@ -14,6 +14,7 @@ import numpy as np
 import pytest
 import yaml
 from hack.forks import forked_programs
+from tests.unit.cli import invoking
 from tests.unit.node.trainer import brats_folders as folders
 
 from fedward_cli.folders.bundles import WEIGHTS, write_files
@@ -205,3 +206,17 @@ def test_a_bundle_has_workers_only_where_they_inherit_its_lambdas(tmp_path, monk
     finally:
         multiprocessing.set_start_method(before, force=True)
     assert bundle.trainer.data_loader.num_workers == workers
+
+
+@pytest.mark.usefixtures("trained")  # its fork server has imported MONAI
+def test_settings_without_effect_on_a_bundle_are_noted_and_left_out_of_its_plan(tmp_path, monkeypatch, capsys):
+    settings = ("--site", f"north={tmp_path}", "--set", "training.optimizer.lr=0.5", "--set", "training.localSteps=7")
+
+    assert invoking.fedward(monkeypatch, "plan", EXAMPLE, *settings) == 0
+
+    output = capsys.readouterr()
+    training = yaml.safe_load(output.out)["plan"]["training"]
+    assert (training["localSteps"], {"optimizer", "patch", "loss"} & training.keys()) == (7, set())
+    ineffective, _, of_policies = output.err.splitlines()
+    assert ineffective == "note: spec.training.optimizer has no effect; the bundle's configuration decides"
+    assert of_policies == "  data.fitSplit: true instead of unset"
