@@ -42,14 +42,15 @@ class Hospital:
         """The trainer stays in round 2 while this file exists."""
         self._started = []
 
-    def start(self, gateway=NOTHING, trainer=NOTHING):
+    def start(self, gateway=NOTHING, trainer=NOTHING, *, forks_gateway=False):
         """Start the processes, gateway and trainer with additional environment variables.
 
         The gateway, and a trainer with such variables, start as in a pod. The other processes are forks.
+        With `forks_gateway` the gateway is one too, which suits variables that it reads only after its imports.
         """
         initialise = self._forks.initialise()
         subprocess.run(initialise.argv, env=initialise.environment, check=True)
-        self._run(self._commands.gateway(SITE), gateway)
+        self._run((self._forks if forks_gateway else self._commands).gateway(SITE), gateway)
         self._run(self._forks.aggregator(), NOTHING)
         commands = self._commands if trainer else self._forks
         self.trainer = self._run(commands.trainer(SITE, self._data), trainer)

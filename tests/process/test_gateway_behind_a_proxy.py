@@ -31,7 +31,7 @@ def test_a_job_completes_through_a_proxy_with_a_password(hospital, proxy):
 
 def test_the_proxy_is_not_used_for_a_hub_in_no_proxy(hospital, proxy):
     north = hospital()
-    north.start(proxy.environment(no_proxy="127.0.0.0/8"))
+    north.start(proxy.environment(no_proxy="127.0.0.0/8"), forks_gateway=True)
     assert north.completes()
     assert proxy.requests() == []
 
@@ -39,7 +39,7 @@ def test_the_proxy_is_not_used_for_a_hub_in_no_proxy(hospital, proxy):
 @pytest.mark.parametrize("login", REFUSED)
 def test_a_proxys_refusal_is_logged_with_its_status(hospital, proxy, login):
     north = hospital()
-    north.start(proxy.environment(login))
+    north.start(proxy.environment(login), forks_gateway=True)
     log = wait_until("the refusal is logged", north.log, is_it=lambda log: str(REFUSED[login]) in log)
     assert "guessed" not in log
     assert north.trainer.poll() is None, "the trainer retries, because the proxy may be fixed"
@@ -48,7 +48,7 @@ def test_a_proxys_refusal_is_logged_with_its_status(hospital, proxy, login):
 def test_a_job_survives_a_restart_of_the_proxy(hospital, proxy):
     north = hospital(rounds=3)
     north.pause.touch()
-    north.start(proxy.environment())
+    north.start(proxy.environment(), forks_gateway=True)
     wait_until("the second round", north.round, is_it=lambda number: number == 2)
     proxy.kill()
     north.pause.unlink()

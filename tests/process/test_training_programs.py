@@ -89,7 +89,9 @@ def forked_with_torch(share):
         ),
     ],
 )
-async def test_a_round_has_a_result_although_the_program(tmp_path, monkeypatch, work):
+async def test_a_round_has_a_result_although_the_program(tmp_path, monkeypatch, request, work):
+    if "SIGKILL" not in work:  # that program starts, dies and starts again as in a pod
+        request.getfixturevalue("forked")
     monkeypatch.setenv("WORLD_SIZE", "2")  # as in a shell of torchrun
     text = SMALL.format(work=work) + "    assert task.stopped"  # this must not take the next task
     async with started(tmp_path, text, w=(2, 2)) as program:
@@ -313,6 +315,7 @@ def first_model(folder: Path, statement: str, processes: int) -> dict[str, np.nd
     return read_tensors(folder / "first")
 
 
+@pytest.mark.usefixtures("forked")
 @pytest.mark.parametrize(
     "statement",
     [
