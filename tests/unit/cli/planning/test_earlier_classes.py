@@ -110,7 +110,8 @@ def test_a_run_that_inherited_only_the_classes_is_resumed_and_gets_a_warning(wei
     job = explicit_job(weights, *settings)
     plan = job.plan()
     data = plan.data.model_copy(update={"targets": (Target(name="diagnosis", classes=CLASSES),)})
-    begun = plan.model_copy(update={"data": data, "training": Training(patch=(224, 224), penalties=(0.1,))})
+    training = Training(patch=(224, 224), penalties=(0.1,), upright_slices=True)
+    begun = plan.model_copy(update={"data": data, "training": training})
 
     assert job.resuming(BegunRun(begun)).plan() == begun != plan
     assert job.cautions(begun)[0].message.startswith(
