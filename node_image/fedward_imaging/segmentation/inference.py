@@ -33,6 +33,7 @@ from fedward_imaging.segmentation.postprocessing import chosen_regions
 from fedward_imaging.segmentation.preparation import Origin, prepare
 from fedward_imaging.segmentation.probabilities import NEGLIGIBLE, Probabilities
 from fedward_imaging.segmentation.resampling import cut, resample, source_box
+from fedward_imaging.segmentation.single_windows import convolving_with_onednn
 from fedward_imaging.segmentation.specification import is_softmax, output_names, slice_axis, slice_plane, volume_patch
 from fedward_imaging.training.device import free_gpu_memory, half_precision, mixed_precision, release_cached_memory
 from fedward_protocol.plan import Plan
@@ -276,7 +277,8 @@ def _logits(network: torch.nn.Module, images: torch.Tensor, plan: Plan) -> torch
     images = images.to(device)
     gains = plan.model.network_row.gains_from_channels_last and device.type == "cpu"
     layout = keeping_channels_last(network) if gains else nullcontext()
-    with layout, mixed_precision(device, half):
+    convolutions = convolving_with_onednn(network) if gains else nullcontext()
+    with layout, convolutions, mixed_precision(device, half):
         logits = forward(network, images, plan)
         if axes := [2 + axis for axis in prediction_axes(plan)]:
             mirrored = forward(network, images.flip(axes), plan).flip(axes)
