@@ -70,6 +70,7 @@ gateway:
 
 # Counts the usable cases of each dataset. For the resources of training, see limits in the policy.
 # The check of the speed has the same resources, except that the policy's limits.cpu replaces a CPU limit.
+# A limit below one core can make a GPU seem slower than it is.
 inspection:
   resources:
     requests: {cpu: 500m, memory: 512Mi}

@@ -21,8 +21,12 @@ def cores(root: Path = Path("/")) -> int:
 
 def allowed_cores(root: Path = Path("/")) -> int:
     """Return the number of cores that affinity and CPU quotas allow several processes together."""
-    allowed = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
-    return min(thread_count({}, allowed, quota) for quota in ("", *_quotas(root)))
+    return min(thread_count({}, machine_cores(), quota) for quota in ("", *_quotas(root)))
+
+
+def machine_cores() -> int:
+    """Return the number of cores on which this process may be scheduled, whatever its CPU quota is."""
+    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
 
 
 def reading_threads() -> int:

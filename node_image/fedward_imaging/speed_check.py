@@ -18,7 +18,7 @@ import torch
 from fedward_autoconfig.estimate.costs import USUAL_STEP_WORK
 from fedward_autoconfig.segmentation.step_memory import step_memory_gib
 from fedward_autoconfig.segmentation.topology import Topology
-from fedward_imaging.cpu import allowed_cores
+from fedward_imaging.cpu import machine_cores
 from fedward_imaging.segmentation.losses import supervised_loss
 from fedward_imaging.segmentation.networks import build_network, supervised_logits
 from fedward_imaging.segmentation.specification import volume_patch
@@ -91,7 +91,8 @@ def _measure_cpu() -> dict[str, Any]:
         torch.set_num_threads(1)
         step_s = _extrapolate_unet(_QUICK_FILTERS, _BATCH, device)
         slice_s = _fastest_step(_plan({"name": DEFAULT_SLICE_NETWORK.name}, _SLICE_PATCH, _SLICE_BATCH), device)
-    return {"cores": allowed_cores(), "stepSeconds": step_s, "mobileNetSeconds": slice_s * USUAL_STEP_WORK / slice_work}
+    # This pod's own CPU limit is not a trainer's. The site's operator applies that of the policy.
+    return {"cores": machine_cores(), "stepSeconds": step_s, "mobileNetSeconds": slice_s * USUAL_STEP_WORK / slice_work}
 
 
 def _extrapolate_unet(filters: tuple[int, ...], batch_size: int, device: torch.device) -> float:

@@ -436,11 +436,9 @@ def device_check_job(owner: PolicyView, policy: SitePolicySpec, basis: str, sett
     reserved = container.get("resources") or {}
     requests = dict(reserved.get("requests") or {})
     limits = dict(reserved.get("limits") or {})
-    if "cpu" in limits:
-        # The inspections' limit would count as a trainer's cores, and lengthen the GPU's step. A quota may need one.
-        del limits["cpu"]
-        if policy.limits.cpu:
-            requests["cpu"] = limits["cpu"] = policy.limits.cpu
+    if "cpu" in limits and policy.limits.cpu:
+        # A quota may need a limit, and a GPU is best timed with that of a trainer.
+        requests["cpu"] = limits["cpu"] = policy.limits.cpu
     if policy.gpus is None:
         container["env"] = [{"name": "NVIDIA_VISIBLE_DEVICES", "value": "void"}]
     else:

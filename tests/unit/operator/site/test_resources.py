@@ -253,8 +253,8 @@ def test_trainers_with_and_without_a_gpu_are_placed_like_inspections(rules, gpus
         assert (pod["nodeSelector"], [each["key"] for each in pod["tolerations"]]) == (NODES["nodeSelector"], taints)
 
 
-@pytest.mark.parametrize(("limits", "requested", "limit"), [({}, "100m", None), ({"cpu": "4"}, "4", "4")])
-def test_the_inspections_cpu_limit_does_not_slow_the_device_check(limits, requested, limit):
+@pytest.mark.parametrize(("limits", "requested", "limit"), [({}, "100m", "500m"), ({"cpu": "4"}, "4", "4")])
+def test_the_device_check_keeps_a_cpu_limit_and_prefers_that_of_a_trainer(limits, requested, limit):
     of_inspections = {"requests": {"cpu": "100m"}, "limits": {"cpu": "500m", "memory": "8Gi"}}
     settings = replace(SETTINGS, pod_template={"spec": {"containers": [{"resources": of_inspections}]}})
     rules = policy(limits=limits)
