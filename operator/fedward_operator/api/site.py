@@ -31,7 +31,7 @@ class MeasuredCpu(Resource):
     """The CPU of a trainer."""
 
     cores: float = Field(
-        ge=FEWEST_CORES, le=MOST_CORES, description="The policy's limit, or else the cores of the node"
+        ge=FEWEST_CORES, le=MOST_CORES, description="The node's cores; at the hub, the policy's limit if any"
     )
     step_seconds: float = Field(ge=1e-3, le=1e6, description="A step of the default plan on one core, as a class")
     mobile_net_seconds: float | None = Field(

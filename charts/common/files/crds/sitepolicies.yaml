@@ -1629,7 +1629,7 @@ spec:
                         properties:
                           cores:
                             type: number
-                            description: The policy's limit, or else the cores of the node
+                            description: The node's cores; at the hub, the policy's limit if any
                             minimum: 0.001
                             maximum: 4096
                           stepSeconds:

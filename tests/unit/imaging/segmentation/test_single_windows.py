@@ -30,3 +30,11 @@ def test_the_values_are_those_of_pytorch_and_its_layer_returns(options, windows)
         found = layer(volumes)
     torch.testing.assert_close(found.double(), exact, atol=1e-5, rtol=0)
     assert type(layer) is torch.nn.Conv3d
+
+
+def test_double_precision_keeps_pytorch_s_convolution():
+    layer = torch.nn.Conv3d(1, 2, 3).double()
+    volume = torch.randn(1, 1, 5, 5, 5, dtype=torch.float64)
+    with convolving_with_onednn(layer):
+        found = layer(volume)
+    assert torch.equal(found, layer(volume))
