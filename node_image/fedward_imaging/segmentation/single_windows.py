@@ -31,8 +31,8 @@ def convolving_with_onednn(network: torch.nn.Module) -> Iterator[None]:
 
 class _Conv3d(torch.nn.Conv3d):
     def forward(self, input: torch.Tensor) -> torch.Tensor:  # noqa: A002 - PyTorch's name
-        is_suitable = len(input) == 1 and input.dtype == torch.float32 and not isinstance(self.padding, str)
-        if not (is_suitable and torch.backends.mkldnn.enabled):
+        is_suitable = len(input) == 1 and input.dtype == torch.float32 and torch.backends.mkldnn.enabled
+        if not is_suitable or isinstance(self.padding, str):
             return super().forward(input)
         return torch.mkldnn_convolution(
             input, self.weight, self.bias, self.padding, self.stride, self.dilation, self.groups
