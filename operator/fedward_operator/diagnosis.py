@@ -197,8 +197,12 @@ def _check(found: Manifest) -> Iterator[ObjectProblem]:
         yield from (ObjectProblem(Level.WARNING, subject, *risk, command) for risk in _risks(found))
     yield from _disk_shortage(found, subject, command)
     sites = [site for site in status_of_job(found).get("sites") or () if site.get("reason")]
+    only_awaits_approval = {site["reason"] for site in sites} == {reasons.APPROVAL_PENDING}
     for each in _bad(conditions):
+        # The warnings about the sites, which follow, name these causes.
         if each["type"] == "Degraded" and sites:
+            continue
+        if only_awaits_approval and each.get("reason") in (reasons.WAITING_FOR_ADMISSION, reasons.TOO_FEW_SITES):
             continue
         if each["type"] == isolation.CONDITION:
             yield isolation_problem(found, each["reason"], each["message"])

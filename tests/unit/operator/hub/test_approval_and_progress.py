@@ -20,6 +20,7 @@ from tests.unit.operator.hub.factories import (
 from fedward_operator.api.statuses import training_start
 from fedward_operator.api.turn import Turn, read_turn
 from fedward_operator.conditions import find
+from fedward_operator.diagnosis import diagnose
 from fedward_operator.hub.job_progress import standing_with_progress
 from fedward_operator.hub.observed import PlanNotes, Stage
 
@@ -47,6 +48,17 @@ def test_the_first_message_names_every_awaited_hospital():
     job = SimulatedJob().after(site_jobs={"east": UNSIGNED["east"]}, **SERVING)
     message = find(job.status["conditions"], "Running")["message"]
     assert [site for site in SITES if site not in message] == []
+
+
+@pytest.mark.parametrize(
+    ("answer", "levels"),
+    [(UNSIGNED["east"], {"warning"}), (site_job("east", state="Refused", reason="Declined"), {"warning", "error"})],
+)
+def test_doctor_finds_no_error_in_a_job_that_only_waits_for_approvals(answer, levels):
+    job = SimulatedJob().after(site_jobs=UNSIGNED | {"east": answer}, **SERVING)
+    found = diagnose([{"kind": "FederatedJob", "metadata": {"name": "brain"}, "status": job.status}])
+    assert {each.level for each in found} == levels
+    assert "ApprovalPending" in [each.reason for each in found]
 
 
 @pytest.mark.parametrize("event", [("SettingsChecked", "SettingsDoubtful"), ("DatasetsValid", "WarningsFound")])
