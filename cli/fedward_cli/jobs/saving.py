@@ -97,8 +97,11 @@ def save_job(job: JobFile, file: Path) -> str:
     options = "" if "namespace" in job.job.metadata.model_fields_set else " -n NAMESPACE"
     if len(json.dumps(job.documents)) > _MAX_ANNOTATION_BYTES:
         options += " --server-side"
-    steps = f"wrote {file}. Next:\n  fedward run {name} {folders}\n  kubectl apply{options} -f {name}"
-    return "\n".join((steps, *_conditions(job)))
+    steps = [f"fedward run {name} {folders}"]
+    if not replace(job, policies={}).needs_hub:  # the file contains no policies
+        steps.append(f"fedward review {name}")
+    steps.append(f"kubectl apply{options} -f {name}")
+    return "\n".join((f"wrote {file}. Next:", *(f"  {step}" for step in steps), *_conditions(job)))
 
 
 def _check_positive_classes(job: JobFile) -> None:

@@ -135,6 +135,14 @@ def test_a_saved_job_does_not_depend_on_this_machines_card(install_cards, comman
 
 
 @pytest.mark.torch
+def test_the_review_that_is_suggested_for_a_saved_job_works(command, tmp_path):
+    sites.site(tmp_path / "north")
+    saved = command("run", f"--site=north={tmp_path}/north", "--set=study.title=Livers", "--save", tmp_path / "a.yaml")
+    (review,) = [line.split() for line in saved.out.splitlines() if line.startswith("  fedward review")]
+    assert "Livers" in command(*review[1:]).out
+
+
+@pytest.mark.torch
 def test_full_on_a_cpu_is_announced_with_a_warning(install_cards, tmp_path):
     install_cards([])
     settings = ["rounds.count=1000", "training.localSteps=900", "model.auto.effort=full"]
