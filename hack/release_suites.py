@@ -138,8 +138,9 @@ def reason_to_run(root: Path, suite: Suite) -> str | None:
 
 def run_lane(root: Path, suites: Sequence[Suite]) -> None:
     """Make the targets that must run in order, also after a failure."""
-    # With these variables, make could ignore a failure, and pytest could leave tests out.
-    environment = {name: value for name, value in os.environ.items() if name not in ("MAKEFLAGS", "PYTEST_ADDOPTS")}
+    # With these, make could ignore a failure, pytest could leave tests out, and studies of earlier code would count.
+    unsafe = ("MAKEFLAGS", "PYTEST_ADDOPTS", "FEDWARD_TEST_STUDIES")
+    environment = {name: value for name, value in os.environ.items() if name not in unsafe}
     # A suite that lacks a prerequisite fails, and is not reported as passed.
     environment["FEDWARD_TEST_STRICT"] = "1"
     for suite in suites:

@@ -109,6 +109,14 @@ def test_only_a_failed_suite_is_repeated_and_its_lane_goes_on(checkout, monkeypa
     assert checkout.run() == ["code"]
 
 
+def test_a_suite_gets_no_studies_that_earlier_code_has_trained(checkout, monkeypatch):
+    monkeypatch.setenv("FEDWARD_TEST_STUDIES", "out/studies")
+    checkout.write("out/code.sh", 'test -z "$FEDWARD_TEST_STUDIES"')
+    checkout.run()
+
+    assert checkout.has_passed()
+
+
 def test_an_interrupted_suite_ends_its_lane(checkout):
     checkout.write("Makefile", MAKEFILE.replace("[ ! -e out/$@.sh ] || sh out/$@.sh", "kill -INT $$PPID"))
     checkout.commit()
