@@ -2,8 +2,10 @@
 
 import ast
 import functools
+import inspect
 import json
 import re
+import tomllib
 from collections import defaultdict
 from datetime import datetime
 from importlib import import_module
@@ -59,17 +61,45 @@ def bundle_of(row):
     return bundle_files(plan.model_copy(update={"model": Model(network=network)}))
 
 
+def calls_in(files):
+    """Return each target of a bundle's configuration with its arguments."""
+    calls = []
+
+    def collect(entries):
+        if "_target_" in entries:
+            calls.append((entries.pop("_target_"), entries))
+        return entries
+
+    json.loads(files["configs/inference.json"], object_hook=collect)
+    return calls
+
+
 def targets_in(files):
-    return set(re.findall(r'"_target_": "([\w.]+)"', json.dumps(json.loads(files["configs/inference.json"]))))
+    return {target for target, _ in calls_in(files)}
+
+
+def is_own(target):
+    return "." in target and not target.startswith("monai.")
 
 
 @pytest.mark.parametrize("row", SEGMENTERS.values(), ids=SEGMENTERS)
 def test_a_bundle_defines_its_own_targets(row):
     files = bundle_of(row)
-    own = [target.split(".") for target in targets_in(files) if "." in target and not target.startswith("monai.")]
+    own = [target.split(".") for target in targets_in(files) if is_own(target)]
 
     assert {module for module, _ in own} >= {"components", "extreme_values", "fitted_windows"}
     assert [name for module, name in own if name not in defined_in(files[f"{module}.py"])] == []
+
+
+@pytest.mark.torch
+@pytest.mark.parametrize("row", SEGMENTERS.values(), ids=SEGMENTERS)
+def test_a_bundles_own_targets_take_the_arguments_that_it_names(row):
+    for target, arguments in calls_in(bundle_of(row)):
+        if is_own(target):
+            file, name = target.split(".")
+            namesakes = (each for each in sources() if each.endswith(f".{file}"))
+            (module,) = (each for each in namesakes if name in defined_in(sources()[each]))
+            inspect.signature(getattr(import_module(module), name)).bind(**arguments)
 
 
 @pytest.mark.torch
@@ -112,6 +142,13 @@ def test_each_module_that_a_process_or_an_image_starts_is_a_program():
 
     assert {"fedward_server.models", "fedward_cli.tracking", "fedward_operator"} <= started
     assert [name for name in started if not is_program(name)] == []
+
+
+def test_each_installed_command_names_a_function_that_exists():
+    scripts = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]["scripts"]
+    named = [target.split(":") for target in scripts.values()]
+
+    assert [(module, name) for module, name in named if name not in defined_in(sources()[module])] == []
 
 
 def test_python_text_imports_only_what_exists():
