@@ -118,7 +118,8 @@ def test_a_suite_gets_no_studies_that_earlier_code_has_trained(checkout, monkeyp
 
 
 def test_an_interrupted_suite_ends_its_lane(checkout):
-    checkout.write("Makefile", MAKEFILE.replace("[ ! -e out/$@.sh ] || sh out/$@.sh", "kill -INT $$PPID"))
+    # If a recipe sent the signal and ended at once, make would sometimes lose that child, and exit with code 2.
+    checkout.write("Makefile", "code manual:\n\t$(shell echo $@ >>out/made; kill -INT $$PPID)\n")
     checkout.commit()
     # A test that runs in the background may have inherited that interrupts are ignored.
     previous = signal.signal(signal.SIGINT, signal.default_int_handler)
