@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 import textwrap
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence, Set
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from enum import StrEnum
@@ -197,12 +197,8 @@ def _check(found: Manifest) -> Iterator[ObjectProblem]:
         yield from (ObjectProblem(Level.WARNING, subject, *risk, command) for risk in _risks(found))
     yield from _disk_shortage(found, subject, command)
     sites = [site for site in status_of_job(found).get("sites") or () if site.get("reason")]
-    only_awaits_approval = {site["reason"] for site in sites} == {reasons.APPROVAL_PENDING}
     for each in _bad(conditions):
-        # The warnings about the sites, which follow, name these causes.
-        if each["type"] == "Degraded" and sites:
-            continue
-        if only_awaits_approval and each.get("reason") in (reasons.WAITING_FOR_ADMISSION, reasons.TOO_FEW_SITES):
+        if _is_explained_by_sites(each, {site["reason"] for site in sites}):
             continue
         if each["type"] == isolation.CONDITION:
             yield isolation_problem(found, each["reason"], each["message"])
@@ -215,6 +211,15 @@ def _check(found: Manifest) -> Iterator[ObjectProblem]:
     for site in sites:
         message = site.get("message") or site["state"]
         yield ObjectProblem(Level.WARNING, f"{subject}, site {site['name']}", site["reason"], message, command)
+
+
+def _is_explained_by_sites(condition: ConditionDict, site_reasons: Set[str]) -> bool:
+    """Return whether the warnings about a job's sites say all that this condition says."""
+    if condition["type"] == "Degraded":
+        return bool(site_reasons)
+    # Waiting for approvals is how a job usually begins, and no error.
+    lacks_sites = condition.get("reason") in (reasons.WAITING_FOR_ADMISSION, reasons.TOO_FEW_SITES)
+    return lacks_sites and site_reasons == {reasons.APPROVAL_PENDING}
 
 
 def has_ended_at_hub(site_job: Manifest) -> bool:
