@@ -138,7 +138,8 @@ LONGER = {
     "classification/train.py": ("accuracy", 8, []),
     "classification/study.py": ("accuracy", 8, []),
     "segmentation_3d/train.py": ("dice", 3, []),
-    "own_network/train.py": ("dice", 2, ["--set=training.localEpochs=1"]),
+    # With more than a few training scans, the first round leaves nothing to learn.
+    "own_network/train.py": ("dice", 2, ["--set=training.localEpochs=1", "--set=data.validationFraction=0.75"]),
     "regression/train.py": ("mae", 4, []),
     "scaffold/train.py": ("scaffold", 4, []),
     "bundle": ("val_mean_dice", 3, []),
