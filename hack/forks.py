@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import subprocess
 import sys
 import tempfile
@@ -65,11 +66,44 @@ def shared_servers() -> Iterator[Share]:
 
 
 @contextmanager
+def standing_in(server: Path | None, modules: Sequence[str]) -> Iterator[None]:
+    """Let a server start the programs of the local runs that look for a shared server of `modules`."""
+    socket = shared_socket(modules)
+    if server is None or socket is None:
+        yield
+        return
+    aside = socket.with_suffix(".aside")
+    has_own_server = socket.exists()
+    if has_own_server:
+        socket.rename(aside)
+    socket.symlink_to(server)
+    try:
+        yield
+    finally:
+        socket.unlink()
+        if has_own_server:
+            aside.rename(socket)
+
+
+@contextmanager
 def forked_programs(server: Path | None) -> Iterator[None]:
     """Let a server start the training programs of this process, as in a local run."""
     with pytest.MonkeyPatch.context() as patch:
         if server is not None:
             patch.setenv(forkserver.VARIABLE, str(server))
+        yield
+
+
+@contextmanager
+def forked_ranks(folder: Path) -> Iterator[None]:
+    """Let the server of `forked_programs` also start the processes of torchrun, through a script in `folder`."""
+    with pytest.MonkeyPatch.context() as patch:
+        if forkserver.is_available():
+            launcher = folder / "forking-python"
+            # The first three arguments are `-u -m fedward`.
+            launcher.write_text(f'#!/bin/sh\nshift 3\nexec {shlex.join(forkserver.CLIENT)} "$@"\n')
+            launcher.chmod(0o700)
+            patch.setenv("PYTHON_EXEC", str(launcher))
         yield
 
 

@@ -8,7 +8,7 @@ from datetime import datetime
 from pathlib import Path
 
 import pytest
-from hack.forks import Share, forked_programs
+from hack.forks import Share, forked_programs, forked_ranks, standing_in
 from tests.process.hospital import Hospital
 from tests.process.mlflow_proxy import FaultyProxy, mlflow_server
 from tests.process.toy_federation import federate
@@ -43,20 +43,21 @@ def dataset_server(share: Share) -> Iterator[None]:
 
     Other modules keep the plain server, because each fork of this one takes longer to end.
     """
-    plain, reading = share([]), share(["fedward_imaging.programs.cases"])
-    if plain is None or reading is None:
+    with standing_in(share(["fedward_imaging.programs.cases"]), []):
         yield
-        return
-    aside = plain.rename(plain.with_suffix(".aside"))
-    plain.symlink_to(reading)
-    yield
-    aside.replace(plain)
 
 
 @pytest.fixture
 def forked(share: Share) -> Iterator[None]:
     """The programs that the test starts by itself are forks, as in a local run. Otherwise they start as in a pod."""
     with forked_programs(share([])):
+        yield
+
+
+@pytest.fixture
+def forked_with_torch(share: Share, tmp_path: Path) -> Iterator[None]:
+    """Like `forked`, also under torchrun. The segmentation's server has imported torch, and usually runs already."""
+    with forked_programs(share(preloaded_for_task(SEGMENTATION.program))), forked_ranks(tmp_path):
         yield
 
 

@@ -7,6 +7,7 @@ import shutil
 import nibabel as nib
 import numpy as np
 import pytest
+from hack.forks import standing_in
 from PIL import Image
 from tests.e2e.lesion_pictures import draw
 from tests.process.in_process import fedward
@@ -15,9 +16,19 @@ from tests.unit.cli import trained_models as models
 from fedward_cli import api
 from fedward_cli.errors import InputError
 from fedward_cli.local.evaluation import evaluation_job
+from fedward_cli.local.processes import preloaded_for_task
 from fedward_cli.records import read_result
+from fedward_protocol.tasks import SEGMENTATION
 
-pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.usefixtures("segmentation_server")]
+pytestmark = [pytest.mark.process, pytest.mark.torch]
+
+
+@pytest.fixture(scope="module", autouse=True)
+def masks_server(share):
+    """The segmentation's server has also imported the slow modules of the program that scores masks."""
+    server = share(preloaded_for_task(SEGMENTATION.program))
+    with standing_in(server, preloaded_for_task("fedward_node.trainer.programs.given_masks")):
+        yield
 
 
 def save(path, values):

@@ -10,7 +10,7 @@ from tests.process.in_process import fedward
 
 from fedward_cli.records import read_result
 
-pytestmark = [pytest.mark.process, pytest.mark.extended]
+pytestmark = [pytest.mark.process, pytest.mark.extended, pytest.mark.usefixtures("dataset_server")]
 
 PROGRAM = """
 # The labels liver and spleen are listed in dataset.json, and federation.cases() would convert them.

@@ -11,6 +11,7 @@ import pytest
 from hack.kube.waiting import wait_until
 from tests.process import cohort_program
 from tests.process.cohort_program import add_patients
+from tests.process.in_process import fedward
 from tests.process.patient_traces import ANY_PATIENT, LEAVING, files_naming, training_patients
 
 from fedward_cli.folders.run import Folder
@@ -20,18 +21,11 @@ from fedward_cli.study.leaving import what_leaves
 from fedward_node.gateway.audit_log.audit import read_records
 from fedward_protocol.tensors import read_tensors
 
-pytestmark = [pytest.mark.process, pytest.mark.extended]
+pytestmark = [pytest.mark.process, pytest.mark.extended, pytest.mark.usefixtures("dataset_server")]
 
 FEDWARD = (sys.executable, "-m", "fedward_cli.main")
-RUN = (*FEDWARD, "run", cohort_program.__file__, "--site=north=north", "--test-fraction=0.2", "--out=out")
 STAYS_OR_NAMES_THE_JOB = {"token", "job", "job_uid", "attempt", "dataset", "plan", "aggregator", "round", "model"}
 CHOSEN_BY_THE_GATEWAY = {"split", "nbytes", "nbytes_in", "filters", "meaningful", "terms"}
-
-
-def fedward(root, *arguments, code=0):
-    done = subprocess.run(arguments, cwd=root, capture_output=True, text=True, check=False)
-    assert done.returncode == code, done.stdout + done.stderr
-    return done.stdout + done.stderr
 
 
 @pytest.fixture(scope="module")
@@ -41,7 +35,8 @@ def study(tmp_path_factory):
     folder = Folder(root / "out")
     add_patients(root / "north", range(20))
     (root / "north/pause").touch()
-    with subprocess.Popen([*RUN, "--rounds=3"], cwd=root, stdout=subprocess.DEVNULL) as run:
+    command = ("run", cohort_program.__file__, f"--site=north={root}/north", "--test-fraction=0.2", f"--out={root}/out")
+    with subprocess.Popen([*FEDWARD, *command, "--rounds=3"], stdout=subprocess.DEVNULL) as run:
         try:
             wait_until("round 2 trains", lambda: "PAUSED" in folder.tail("trainer-north") or run.poll() is not None)
             (root / "north/opt-out.txt").write_text(f"patient-{LEAVING}\n")
@@ -51,7 +46,7 @@ def study(tmp_path_factory):
     first = folder.read_plan(), list(read_records(folder.audit("north")))
     add_patients(root / "north", range(20, 60))
     shutil.rmtree(folder.trainer("north") / "cohort")  # as with a lost pod, only the gateway has it
-    fedward(root, *RUN, "--rounds=4")
+    fedward(*command, "--rounds=4")
     return folder, *first
 
 
@@ -87,14 +82,14 @@ def test_the_review_lists_all_that_the_audit_log_shows_leaving(study):
 
 def test_the_hospital_can_ask_which_jobs_used_a_patient(study):
     out = study[0].out
-    ask = (*FEDWARD, "audit", "patient", f"--from={out}")
-    assert "1 case for training; has opted out since" in fedward(out, *ask, f"patient-{LEAVING}")
-    assert "this name is unknown" in fedward(out, *ask, "patient-59", code=1)
+    ask = ("audit", "patient", f"--from={out}")
+    assert "1 case for training; has opted out since" in fedward(*ask, f"patient-{LEAVING}")
+    assert "this name is unknown" in fedward(*ask, "patient-59", code=1)
 
 
 def test_the_export_summarises_the_run(study, tmp_path):
     log = study[0].audit("north")
-    assert "intact" in fedward(tmp_path, *FEDWARD, "audit", "export", f"--from={log}", "--out=audit")
+    assert "intact" in fedward("audit", "export", f"--from={log}", f"--out={tmp_path}/audit")
     rows = list(csv.DictReader((tmp_path / "audit/releases.csv").read_text("utf-8-sig").splitlines()))
     assert sum(int(row["updates"]) for row in rows) == 4
     page = (tmp_path / "audit/summary.html").read_text()

@@ -12,7 +12,6 @@ from pathlib import Path
 
 import numpy as np
 import pytest
-from hack.forks import forked_programs
 from tests.process.started_programs import SMALL, round_of, started
 from tests.process.toy_federation import documents, federate
 from tests.unit.node.factories import make_plan
@@ -68,12 +67,6 @@ for task in fedward.connect(model):
         model.weight.data -= 0.1 * gradient
     task.submit(model, samples=1, metrics=metrics)
 """
-
-
-@pytest.fixture
-def forked_with_torch(share):
-    with forked_programs(share(["torch"])):
-        yield
 
 
 @pytest.mark.parametrize(
@@ -137,6 +130,7 @@ async def test_a_permanent_failure_of_a_program_has_a_message(tmp_path, work, me
 
 
 @pytest.mark.parametrize("condition", ["not task.stopped", "True"], ids=["checks task.stopped", "ignores task.stopped"])
+@pytest.mark.usefixtures("forked")
 async def test_the_next_task_runs_after_a_stopped_one_if_the_program(tmp_path, monkeypatch, condition):
     monkeypatch.setattr(trainer_program, "STOP_GRACE_S", 0.1 if condition == "True" else 60)
     work = f"model['w'] += 1; task.progress(0.5)\n    while task.round == 1 and {condition}: time.sleep(0.01)"
@@ -183,6 +177,7 @@ async def test_local_tensors_are_kept_when_the_site_misses_a_round(tmp_path):
 
 
 @pytest.mark.torch
+@pytest.mark.usefixtures("forked_with_torch")
 async def test_torchrun_starts_several_processes_and_the_first_one_submits(tmp_path):
     async with started(tmp_path, DISTRIBUTED, processes=2, weight=(1, 2)) as program:
         result = await program.run(round_of(tmp_path, 1), lambda progress: None)
@@ -321,11 +316,16 @@ def first_model(folder: Path, statement: str, processes: int) -> dict[str, np.nd
     [
         "assert (os.environ['LOCAL_RANK'], os.environ['CUDA_VISIBLE_DEVICES']) == ('0', '')",
         "if 'RANK' in os.environ: raise RuntimeError('No CUDA GPUs are available')",
-        pytest.param("import torch; torch.distributed.init_process_group('gloo')", marks=pytest.mark.torch),
     ],
 )
 def test_a_program_for_several_gpus_creates_the_first_model_without_any(tmp_path, statement):
     assert first_model(tmp_path, statement, processes=2)["w"] == 1
+
+
+@pytest.mark.torch
+@pytest.mark.usefixtures("forked_with_torch")
+def test_a_program_can_join_a_process_group_before_it_creates_the_first_model(tmp_path):
+    assert first_model(tmp_path, "import torch; torch.distributed.init_process_group('gloo')", processes=2)["w"] == 1
 
 
 @pytest.mark.usefixtures("forked")

@@ -29,7 +29,7 @@ def test_the_readmes_pip_command_installs_the_examples_the_manual_and_all_that_a
 
     def installed_command(*arguments):
         code = "import fedward_cli.main as command; print(command.__file__); command.main()"
-        environment = {**os.environ, "PYTHONPATH": str(tmp_path)}
+        environment = {**os.environ, "PYTHONPATH": f"{tmp_path}{os.pathsep}{ROOT / 'tests/startup'}"}
         command = [sys.executable, "-c", code, *arguments]
         done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True)
         assert done.returncode == 0, done.stderr
