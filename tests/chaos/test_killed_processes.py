@@ -85,8 +85,14 @@ def test_secure_aggregation_gives_the_same_model_within_fixed_point_error(undist
         assert not np.array_equal(secure[name], values)
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.extended) for seed in range(1, SEEDS))])
-@pytest.mark.parametrize("kind", VICTIMS)
+def kill(kind, seed):
+    if seed > 0:
+        return pytest.param(kind, seed, marks=pytest.mark.extended)
+    # Agent and program do the same with and without secure aggregation, and the next seed turns it on.
+    return pytest.param(kind, seed, marks=pytest.mark.thorough if kind in ("agent", "program") else ())
+
+
+@pytest.mark.parametrize(("kind", "seed"), [kill(kind, seed) for kind in VICTIMS for seed in range(SEEDS)])
 @pytest.mark.linux
 def test_a_killed_process_changes_nothing_in_the_result(tmp_path, undisturbed, kind, seed):
     is_secure = seed % 2

@@ -287,7 +287,7 @@ class ObservedOutput(Lines):
         return next(index for index, line in enumerate(self.lines) if text in line)
 
 
-@pytest.mark.parametrize("how", ["unreachable", "hanging"])
+@pytest.mark.parametrize("how", [pytest.param("unreachable", marks=pytest.mark.thorough), "hanging"])
 def test_a_job_completes_while_the_server_does_not_answer(tmp_path: Path, proxy: FaultyProxy, how: str) -> None:
     is_back = threading.Event()
     answered_before: list[str] = []

@@ -53,6 +53,7 @@ def test_a_segmentation_validates_an_earlier_model_again(tmp_path):
     assert result.sites[0].label_check.is_of_sample
 
 
+@pytest.mark.thorough
 @pytest.mark.usefixtures("classification_server")
 def test_a_classifier_gets_its_roc_curve_from_all_patients(tmp_path):
     published_backbone()

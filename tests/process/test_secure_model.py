@@ -58,11 +58,13 @@ def test_a_segmentation(tmp_path):
         write_site(tmp_path / site, [f"{site}{number}" for number in range(count)])
     network = f"model.network={{name: MobileNetUNet, pretrained: {MOBILENET_V3.name}}}"
 
-    check_same_model(tmp_path, (*MOMENTUM, network, "training.patch=[64, 64, 1]"))
+    check_same_model(tmp_path, (*MOMENTUM, network, "training.patch=[32, 32, 1]"))
 
 
 @pytest.mark.usefixtures("classification_server")
-@pytest.mark.parametrize("settings", [FINE_TUNING, EXACT_HEAD], ids=["fine-tuning", "exact head"])
+@pytest.mark.parametrize(
+    "settings", [pytest.param(FINE_TUNING, marks=pytest.mark.thorough), EXACT_HEAD], ids=["fine-tuning", "exact head"]
+)
 def test_a_classifier(tmp_path, settings):
     published_backbone()
     for number, (site, count) in enumerate(SIZES.items()):

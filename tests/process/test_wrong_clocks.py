@@ -53,7 +53,7 @@ class Observer:
             self.page = self._hospital.page()
 
 
-@pytest.mark.parametrize("off", [HOUR, -HOUR], ids=["ahead", "behind"])
+@pytest.mark.parametrize("off", [HOUR, pytest.param(-HOUR, marks=pytest.mark.thorough)], ids=["ahead", "behind"])
 def test_wrong_clocks_at_a_hospital_do_not_affect_the_hubs_times(hospital, off):
     begun = datetime.now(UTC)
     north = hospital(rounds=3, issued_at=begun - 2 * HOUR)

@@ -203,6 +203,7 @@ def test_releases_of_brats_raise_no_alarm(tmp_path):
 
 
 @needs_real_data
+@pytest.mark.thorough
 def test_real_mri_raises_no_alarm():
     found = survey(REAL / "hippocampus")
     assert found.notices + found.problems == []
