@@ -18,6 +18,7 @@ from dp_accounting import GaussianDpEvent, PoissonSampledDpEvent, SelfComposedDp
 from dp_accounting.rdp import RdpAccountant
 from PIL import Image
 from tests import tutorials
+from tests.process.example_headers import ROOT, header_commands
 from tests.process.in_process import fedward
 
 from fedward import Task
@@ -26,7 +27,6 @@ from fedward_cli.folders.run_cohorts import cohort_of
 from fedward_cli.records import read_result
 from fedward_protocol.tensors import read_tensors
 
-ROOT = Path(__file__).parents[2]
 PAGE = ROOT / "docs/how-to/training-programs.md"
 
 pytestmark = [pytest.mark.process, pytest.mark.torch]
@@ -53,11 +53,6 @@ def run_python(*arguments: str) -> str:
     done = subprocess.run([sys.executable, *arguments], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
-
-
-def header_commands(example: str) -> list[str]:
-    header = re.sub(r"\\\n# +", "", (ROOT / "examples" / example).read_text())
-    return re.findall(r"^#   ((?:python|fedward|nnUNet_results=\S+) .*)$", header, re.MULTILINE)
 
 
 @pytest.mark.parametrize(

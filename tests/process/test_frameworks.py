@@ -510,7 +510,7 @@ async def test_what_cannot_work_is_refused_before_the_first_step(tmp_path, frame
     assert not (tmp_path / "batches.jsonl").exists()
 
 
-@thorough
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("framework", "trainer"),
     [("lightning", {"devices": 2, "strategy": "ddp"}), ("transformers", {"ddp_backend": "gloo"})],

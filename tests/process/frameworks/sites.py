@@ -13,7 +13,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
-from hack.forks import forked_programs
+from hack.forks import forked_programs, forked_ranks
 from hack.kube.waiting import wait_until
 from safetensors.numpy import load_file, save_file
 
@@ -64,7 +64,7 @@ def preloaded() -> Iterator[None]:
         with subprocess.Popen(command, stdin=subprocess.DEVNULL, env=environment(1), cwd=folder) as server:
             try:
                 wait_until("the fork server listens", socket.exists)
-                with forked_programs(socket):
+                with forked_programs(socket), forked_ranks(Path(folder)):
                     yield
             finally:
                 server.kill()
