@@ -19,7 +19,7 @@ from tests.cluster.invitations import Invitation
 
 from fedward_operator import naming
 
-pytestmark = [pytest.mark.cluster, pytest.mark.thorough]
+pytestmark = pytest.mark.cluster
 
 NOWHERE = "127.0.0.1:0"
 SNAPSHOTS = "Restore from snapshots"
@@ -75,6 +75,7 @@ def lose_hub(federation, site):
         kubectl(["delete", "--ignore-not-found", *lost])
 
 
+@pytest.mark.thorough
 def test_a_restored_job_continues_with_its_approval_and_a_finished_one_stays_finished(federation, target, ingress):
     hospital, namespace, token = federation.hospital, federation.namespace, federation.folder / "token"
     invitation = Invitation(federation, "north")
