@@ -237,7 +237,11 @@ def _positions(size: int) -> Volume:
 
 def smooth_field(size: int, knots: int, rng: np.random.Generator) -> Volume:
     """Return a smooth random cube of edge `size`, interpolated from `knots` normal samples along each axis."""
-    field: Volume = ndimage.zoom(rng.standard_normal((knots, knots, knots)), size / knots)
+    # A cubic spline is separable, and zooming the whole cube would weigh 64 knots for each voxel.
+    weights = np.stack([ndimage.zoom(knot, size / knots) for knot in np.eye(knots)])
+    field: Volume = rng.standard_normal((knots, knots, knots))
+    for _ in range(3):
+        field = np.tensordot(field, weights, (0, 0))  # the new axis comes last
     return field
 
 
