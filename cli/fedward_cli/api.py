@@ -24,16 +24,13 @@ from fedward_cli.folders.run import Folder
 from fedward_cli.installation import require
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.overrides import Override
-from fedward_cli.local.compare import comparing
 from fedward_cli.local.compare.page import PAGE
 from fedward_cli.local.compare.run_warnings import bias_notes
-from fedward_cli.local.compare.trainings import with_fold
 from fedward_cli.local.compare.variants import choose_variants
 from fedward_cli.local.evaluation import evaluation_job
 from fedward_cli.local.numbering import run_folder
 from fedward_cli.local.plan import notes
 from fedward_cli.local.request import Request
-from fedward_cli.local.run import run_local, run_training
 from fedward_cli.prediction.results import PatientPrediction, PredictedClass, PredictedRegion, Prediction, Predictions
 from fedward_cli.records import REPORT, RESULT, ComparedScore, Result, read_result, read_rounds, scores_of
 from fedward_cli.report.content import Report
@@ -316,6 +313,8 @@ def _folder_of(given: Run | PathLike) -> Path:
 
 
 def _run_job(job: JobFile, out: Path | None, *, quiet: bool) -> Run:
+    from fedward_cli.local.run import run_local
+
     view = RecordingView(View() if quiet else Lines(print))
     for note in notes(job):
         view.say(f"note: {note}")
@@ -375,6 +374,11 @@ def compare(
         ComparisonFailedError: a training has no score. All others have run.
         KeyboardInterrupt: after all processes have stopped; the same call resumes the comparison.
     """
+    # These load the libraries for images, which a caller of `open_run` or `predict` should not wait for.
+    from fedward_cli.local.compare import comparing
+    from fedward_cli.local.compare.trainings import with_fold
+    from fedward_cli.local.run import run_training
+
     _check_lists(only=only)
     simulated, folders = (sites, None) if isinstance(sites, int) else (None, sites)
     request = replace(

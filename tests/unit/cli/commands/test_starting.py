@@ -25,6 +25,12 @@ def test_the_help_loads_neither_the_operators_resources_nor_numpy():
     assert imported & {"typer", "fedward_operator.api", "numpy"} == {"typer"}
 
 
+def test_the_python_api_loads_the_libraries_for_images_only_when_a_call_needs_them():
+    command = [sys.executable, "-X", "importtime", "-c", "import fedward_cli.api"]
+    imported = set(subprocess.run(command, capture_output=True, text=True, check=True).stderr.split())
+    assert imported & {"fedward_cli.api", "nibabel", "pydicom", "torch"} == {"fedward_cli.api"}
+
+
 @pytest.mark.torch
 @pytest.mark.process
 @pytest.mark.parametrize("targets", [(), ("data.targets=[{name: diagnosis}]",)])
