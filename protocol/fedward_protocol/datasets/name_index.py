@@ -19,6 +19,7 @@ PATIENT = re.compile(rf"(patient(en)?|pat|subject|participant){NUMBER}?|pid|mrn"
 
 ROUNDED = re.compile(r"\d([.,]\d+)?E\+\d+")
 """A long number of which a spreadsheet has kept only the first digits."""
+_WITH_DECIMALS = re.compile(r"(\d+)[.,]00?")  # 4.000 may be four thousand
 
 
 def has_role(name: str, role: re.Pattern[str]) -> bool:
@@ -31,7 +32,7 @@ def has_role(name: str, role: re.Pattern[str]) -> bool:
 
 def without_decimals(cell: str) -> str:
     """Return a name without the decimals that a spreadsheet adds to a number."""
-    whole = re.fullmatch(r"(\d+)[.,]00?", cell)  # 4.000 may be four thousand
+    whole = _WITH_DECIMALS.fullmatch(cell)
     return whole[1] if whole else cell
 
 

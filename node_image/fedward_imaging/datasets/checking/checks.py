@@ -82,7 +82,10 @@ def check_each(
         return checked
 
     with phase("reading the cases", len(table.cases)) as advance, ThreadPoolExecutor(threads) as readers:
-        by_position = dict(zip(order, readers.map(check_within_budget, order), strict=True))
+        # A table can name very many missing files, and handing such a case to a thread costs more than its check.
+        by_position = {position: check_within_budget(position) for position in order if not table.cases[position].files}
+        to_read = [position for position in order if position not in by_position]
+        by_position.update(zip(to_read, readers.map(check_within_budget, to_read), strict=True))
     found = [by_position[position] for position in range(len(table.cases))]
     if table.origins:
         # A pool has some of a site's cases, which were compared with all the others when it was written.

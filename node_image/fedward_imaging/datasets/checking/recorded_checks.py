@@ -72,8 +72,10 @@ class Measure(Generic[T]):
 
 def key_of_case(table: CaseTable, case: Case, channels: Sequence[str]) -> Key | None:
     """Return a key that changes with everything that decides how a case is read; None if there can be none."""
-    home = table.home_of(case)
     files = case.files
+    if not files:
+        return None
+    home = table.home_of(case)
     numbered = {path: Path(str(number), path.name) for number, path in enumerate(files)}
 
     def anywhere(volume: Volume) -> Volume:

@@ -88,7 +88,8 @@ def _from_tables(
     Raises:
         RefusedError: the table that has to be used is invalid, or it is unclear which of several tables to use.
     """
-    has_column = any(has_targets(table, wanted) for table in candidates.tables) and bool(wanted)
+    has_classes = any(has_targets(table, wanted) for table in candidates.tables)
+    has_column = has_classes and bool(wanted)
     if any(case.classes for case in scans) and not (has_column and (description.tables or description.case_tables)):
         return None  # {class} in "scanPath", or in the table of cases, gives them
     if candidates.are_chosen:
@@ -98,8 +99,8 @@ def _from_tables(
     by_folder: Sequence[Case] = ()
     with suppress(RefusedError):
         by_folder, _ = _in_folders(index.root, scans, wanted or {FOLDER_TARGET: ()}, description)
-    if by_folder and not wanted:
-        return None
+    if not wanted and (by_folder or not has_classes):
+        return None  # before the slow step, which matches each row of a table with the scans
     naming = [table for table in candidates.tables if names_scans(table, index, description)]
     # A plan lists the classes that the check has found, which must not bring another table into play.
     unlisted = dict.fromkeys(wanted, ())

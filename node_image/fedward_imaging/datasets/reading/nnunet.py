@@ -36,6 +36,7 @@ class _Files:
 
     def __init__(self, description: Description, files: Sequence[Path]) -> None:
         self.description = description
+        self._stems: dict[str, str] = {}
         self.by_stem: dict[str, list[Path]] = defaultdict(list)
         self.by_folder: dict[str, list[Path]] = defaultdict(list)
         for group in versions(files):
@@ -45,7 +46,9 @@ class _Files:
 
     def stem(self, listed: str) -> str:
         """Return a path that dataset.json lists as a normalised path from the folder of that file, without ending."""
-        return stem_of(os.path.relpath(self._path(listed), self.description.folder))
+        if listed not in self._stems:
+            self._stems[listed] = stem_of(os.path.relpath(self._path(listed), self.description.folder))
+        return self._stems[listed]
 
     def find(self, listed: str, suffix: str = "") -> Path | None:
         """Return the file for a path that dataset.json lists, with `suffix` added to its name; None if there is none.

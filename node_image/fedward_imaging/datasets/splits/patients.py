@@ -21,8 +21,8 @@ from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.text import listed
 
-_BRATS_OR_BIDS = r"^(BraTS-\w+-\d+)-\d{3}$|^(sub-[^_]+)_"
-_ROBOFLOW = r"^(.+?)(?i:_(?:jpe?g|png|bmp|tiff?))*\.rf\.[0-9A-Za-z]{16,}"
+_BRATS_OR_BIDS = re.compile(r"^(BraTS-\w+-\d+)-\d{3}$|^(sub-[^_]+)_")
+_ROBOFLOW = re.compile(r"^(.+?)(?i:_(?:jpe?g|png|bmp|tiff?))*\.rf\.[0-9A-Za-z]{16,}")
 """Roboflow names each augmented copy of NAME.jpg like NAME_jpg.rf.HASH."""
 
 
@@ -159,9 +159,9 @@ def original_name(name: str) -> str:
     return _match(_ROBOFLOW, name) or normal_name(name)
 
 
-def _match(pattern: str, name: str) -> str | None:
+def _match(pattern: re.Pattern[str], name: str) -> str | None:
     """Match one of Fedward's own patterns."""
-    match = re.search(pattern, normal_name(name))
+    match = pattern.search(normal_name(name))
     # Of alternatives, only one group takes part.
     return next(filter(None, match.groups())) if match else None
 
@@ -192,8 +192,8 @@ def merge_patients(patients: list[str], links: Sequence[str | None]) -> list[str
 
     first: dict[str, str] = {}
     for patient, link in zip(patients, links, strict=True):
-        if link is not None:
-            both = {final(patient), final(first.setdefault(link, patient))}
+        if link is not None and first.setdefault(link, patient) != patient:
+            both = {final(patient), final(first[link])}
             kept, *others = sorted(both, key=lambda name: (len(name), name))
             merged.update(dict.fromkeys(others, kept))
     return list(map(final, patients))

@@ -6,6 +6,7 @@ import os
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
+from collections.abc import Set as AbstractSet
 from functools import cached_property
 from pathlib import Path
 
@@ -41,13 +42,16 @@ class RowIndex:
             is_loose: whether the cell may also be the start of file names, or the number in a name such as s50414.
         """
         key = (cell, is_patient, is_loose)
-        if key not in self._found:
+        if key in self._found:
+            return self._found[key]
+        found: AbstractSet[int]
+        if is_loose:
+            found = self.find(cell, is_patient=is_patient) or self._parts.get(words_of(cell), _NO_SCANS)
+        else:
             found = self._names.find(cell, is_patient=is_patient)
             if not found and (uploaded := _UPLOADED.fullmatch(cell)):
                 found = self._names.find(uploaded[1])
-            if not found and is_loose:
-                found = self._parts.get(words_of(cell), set())
-            self._found[key] = frozenset(found) if found else _NO_SCANS
+        self._found[key] = frozenset(found) if found else _NO_SCANS
         return self._found[key]
 
     def is_study(self, cell: str) -> bool:
