@@ -31,6 +31,11 @@ def consent(plane):
     return "--confirm=" + kubectl_of(plane)(["config", "current-context"]).strip()
 
 
+def allow_interrupts():
+    """A shell's background job ignores SIGINT, and its children would inherit that."""
+    signal.signal(signal.SIGINT, signal.SIG_DFL)
+
+
 @pytest.fixture
 def bare(tmp_path):
     """A cluster with a default StorageClass, and without Fedward."""
@@ -48,7 +53,8 @@ def test_with_consent_each_hospital_gets_the_volume_that_its_policy_offers_and_a
     def has_pods():
         return all(names(bare, f"{NAMESPACES}/{namespace}/pods") for namespace in HOSPITALS.values())
 
-    with subprocess.Popen([*TRIAL, *DEPLOY, consent(bare)], cwd=ROOT, env=environment(bare)) as deploying:
+    command = [*TRIAL, *DEPLOY, consent(bare)]
+    with subprocess.Popen(command, cwd=ROOT, env=environment(bare), preexec_fn=allow_interrupts) as deploying:
         try:
             wait_until("the pods are admitted", lambda: has_pods() or deploying.poll() is not None)
         finally:
