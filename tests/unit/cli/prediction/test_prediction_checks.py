@@ -112,8 +112,7 @@ def test_with_few_validation_patients_scans_are_checked_if_enough_train(study, t
     assert gap in (tmp_path / "out/outlines.html").read_text().lower()
 
 
-@pytest.mark.parametrize("calls", ["in turn", pytest.param("disturbed", marks=pytest.mark.thorough)])
-def test_a_program_predicts_alike_with_and_without_torch_and_can_then_use_monais_engines(study, tmp_path, calls):
+def test_a_program_predicts_alike_with_and_without_torch_and_can_then_use_monais_engines(study, tmp_path):
     program = """
 import contextlib, io, multiprocessing, os, sys
 import pytest
@@ -136,11 +135,9 @@ def assert_no_child():
     with pytest.raises(ChildProcessError):
         os.waitpid(-1, os.WNOHANG)
 
-is_disturbed = sys.argv[3] == "disturbed"
-if is_disturbed:
-    with pytest.raises(KeyboardInterrupt), contextlib.redirect_stderr(Interrupting()):
-        predict("interrupted")  # at the warning about label values
-    assert_no_child()
+with pytest.raises(KeyboardInterrupt), contextlib.redirect_stderr(Interrupting()):
+    predict("interrupted")  # at the warning about label values
+assert_no_child()
 
 first = predict("first-call")
 assert "wrote 1 of 1" in first[2]
@@ -159,18 +156,16 @@ class CallingMeanwhile(io.StringIO):
             be_refused()
         return len(text)
 
-if is_disturbed:
-    with contextlib.redirect_stderr(CallingMeanwhile()):
-        assert predict("second-call") == first
+with contextlib.redirect_stderr(CallingMeanwhile()):
+    assert predict("second-call") == first
 
-import torch
 assert predict("with-torch") == first
 assert_no_child()
 import ignite.engine, monai.engines
 assert issubclass(monai.engines.SupervisedEvaluator, ignite.engine.Engine)
 """
     scan = study.data / "imagesTr/case00_0000.png"
-    subprocess.run([sys.executable, "-c", program, study.run, scan, calls], cwd=tmp_path, check=True)
+    subprocess.run([sys.executable, "-c", program, study.run, scan], cwd=tmp_path, check=True)
 
 
 def test_a_program_predicts_with_its_own_search_path_and_in_its_present_folder(study, tmp_path):
