@@ -52,6 +52,7 @@ READ_BY_NO_SUITE = (
     "CITATION.cff",
     "CONTRIBUTING.md",
     "SECURITY.md",
+    "bench/README.md",
     "tests/README.md",
     "tests/times.csv",
 )
