@@ -196,9 +196,9 @@ def _check(found: Manifest) -> Iterator[ObjectProblem]:
     if kind == "sitepolicy":
         yield from (ObjectProblem(Level.WARNING, subject, *risk, command) for risk in _risks(found))
     yield from _disk_shortage(found, subject, command)
-    sites = [site for site in status_of_job(found).get("sites") or () if site.get("reason")]
+    sites = status_of_job(found).get("sites") or ()
     for each in _bad(conditions):
-        if _is_explained_by_sites(each, {site["reason"] for site in sites}):
+        if _is_explained_by_sites(each, {site.get("reason", "") for site in sites}):
             continue
         if each["type"] == isolation.CONDITION:
             yield isolation_problem(found, each["reason"], each["message"])
@@ -208,7 +208,7 @@ def _check(found: Manifest) -> Iterator[ObjectProblem]:
         if subject == "deployment fedward-gateway":
             message += f" If its pod runs, fedward audit status{where} says why it is not ready."
         yield ObjectProblem(Level.ERROR if is_error else Level.WARNING, subject, each["reason"], message, command)
-    for site in sites:
+    for site in (site for site in sites if site.get("reason")):
         message = site.get("message") or site["state"]
         yield ObjectProblem(Level.WARNING, f"{subject}, site {site['name']}", site["reason"], message, command)
 
@@ -216,10 +216,10 @@ def _check(found: Manifest) -> Iterator[ObjectProblem]:
 def _is_explained_by_sites(condition: ConditionDict, site_reasons: Set[str]) -> bool:
     """Return whether the warnings about a job's sites say all that this condition says."""
     if condition["type"] == "Degraded":
-        return bool(site_reasons)
-    # Waiting for approvals is how a job usually begins, and no error.
-    lacks_sites = condition.get("reason") in (reasons.WAITING_FOR_ADMISSION, reasons.TOO_FEW_SITES)
-    return lacks_sites and site_reasons == {reasons.APPROVAL_PENDING}
+        return any(site_reasons)
+    # A job usually begins by waiting for approvals, and a site that has approved waits for the others.
+    only_awaits_approval = site_reasons - {reasons.WAITING_FOR_RELEASE} == {reasons.APPROVAL_PENDING}
+    return condition.get("reason") == reasons.TOO_FEW_SITES and only_awaits_approval
 
 
 def has_ended_at_hub(site_job: Manifest) -> bool:

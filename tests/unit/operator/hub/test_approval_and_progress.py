@@ -51,10 +51,16 @@ def test_the_first_message_names_every_awaited_hospital():
 
 
 @pytest.mark.parametrize(
-    ("answer", "levels"),
-    [(UNSIGNED["east"], {"warning"}), (site_job("east", state="Refused", reason="Declined"), {"warning", "error"})],
+    ("state", "reason", "levels"),
+    [
+        ("Waiting", "ApprovalPending", {"warning"}),
+        ("Waiting", "WaitingForRelease", {"warning"}),
+        ("Refused", "Declined", {"warning", "error"}),
+        ("Pending", "", {"warning", "error"}),
+    ],
 )
-def test_doctor_finds_no_error_in_a_job_that_only_waits_for_approvals(answer, levels):
+def test_doctor_finds_no_error_in_a_job_that_only_waits_for_approvals(state, reason, levels):
+    answer = site_job("east", state=state, reason=reason)
     job = SimulatedJob().after(site_jobs=UNSIGNED | {"east": answer}, **SERVING)
     found = diagnose([{"kind": "FederatedJob", "metadata": {"name": "brain"}, "status": job.status}])
     assert {each.level for each in found} == levels
