@@ -136,6 +136,11 @@ def test_jobs_complete_across_an_upgrade_with_ledger_and_audit_chain_intact(rele
     assert len(charged) == 1
     assert logged
 
+    # The upgrade guide has each hospital run the new command first. It fails if it finds an error.
+    for site in released.sites.values():
+        assert "PolicyDiffers" not in released.fedward(site.cluster, "doctor", "-n", site.namespace)
+        assert "0 problems" in released.fedward(site.cluster, "data", "check", f"{released.folder}/data/{site.name}")
+
     released.upgrade_hub()
     wait_for_version(hub, "fedward", "hub-operator", NEW)
     wait_for_version(hub, RESEARCH, "aggregator", OLD, NEW)  # only the masked job gets the new one
@@ -184,3 +189,5 @@ def test_jobs_complete_across_an_upgrade_with_ledger_and_audit_chain_intact(rele
         assert sent.count((1, True)) == 1, "the completed round is kept"
         assert set(sent_updates(released, site, "new")) == {(1, True)}
         assert verified_audit_log(released, site)
+        released.fedward(site.cluster, "doctor", "-n", site.namespace)
+    assert "VersionSkew" not in released.fedward(hub, "doctor")
