@@ -41,6 +41,9 @@ class Suite:
     def depends_on(self, path: str) -> bool:
         if matches(path, (*READ_BY_NO_SUITE, *self.unrelated)):
             return False
+        for pattern, target in READ_BY_ONE_SUITE.items():
+            if fnmatchcase(path, pattern):
+                return self.target == target
         if path.startswith("tests/") and Path(path).match("test_*.py"):
             return matches(path, self.tests)
         return True
@@ -56,6 +59,7 @@ READ_BY_NO_SUITE = (
     "tests/README.md",
     "tests/times.csv",
 )
+READ_BY_ONE_SUITE = {"tests/e2e/tutorial.py": "tutorial", "tests/installs.py": "installs", "tests/studies/*": "studies"}
 # The README is no part of this, because the wheel and the images contain it.
 MANUAL = ("docs/*", "mkdocs.yml")
 HISTORY = ("ADVISORIES.md", "CHANGELOG.md")
@@ -65,11 +69,10 @@ ADAPTERS = ("node_image/fedward/lightning.py", "node_image/fedward/transformers.
 
 E2E_TESTS = ("tests/e2e/*",)
 CLUSTER_TESTS = ("tests/cluster/*",)
-STUDY_TESTS = ("tests/studies/*",)
 FRAMEWORK_TESTS = ("tests/process/test_framework*.py",)
 DECLARATION_TESTS = ("tests/unit/imaging/datasets/test_damaged_declarations.py",)
 OTHER_SUITES_TESTS = (
-    *("tests/e2e/test_*.py", "tests/cluster/test_*.py", "tests/studies/test_*.py"),
+    *("tests/e2e/test_*.py", "tests/cluster/test_*.py"),
     *FRAMEWORK_TESTS,
     *DECLARATION_TESTS,
 )
@@ -86,7 +89,7 @@ LANES = (
         Suite("extended-thorough", ("tests/*",), (*OTHER_SUITES_TESTS, *HISTORY)),
         Suite("frameworks", FRAMEWORK_TESTS, (*MANUAL, *HISTORY, *CHARTS)),
         Suite("declarations", DECLARATION_TESTS, (*MANUAL, *HISTORY, *CHARTS, *ADAPTERS)),
-        Suite("studies", STUDY_TESTS, (*MANUAL, *HISTORY, *CHARTS)),
+        Suite("studies", (), (*MANUAL, *HISTORY, *CHARTS)),
         Suite("installs", (), HISTORY),
     ),
 )

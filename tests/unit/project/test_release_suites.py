@@ -177,6 +177,14 @@ def test_every_test_file_is_in_a_suite_that_depends_on_it():
     assert {path.relative_to(ROOT).as_posix() for path in ROOT.glob("tests/**/test_*.py")} - covered == set()
 
 
+@pytest.mark.parametrize(
+    ("path", "target"),
+    [("tests/e2e/tutorial.py", "tutorial"), ("tests/installs.py", "installs"), ("tests/studies/plain.json", "studies")],
+)
+def test_a_file_that_one_suite_reads_repeats_only_that_suite(path, target):
+    assert [name for name, suite in SUITES.items() if suite.depends_on(path)] == [target]
+
+
 @pytest.mark.parametrize("target", [target for target, suite in SUITES.items() if not suite.depends_on("docs/page.md")])
 def test_a_suite_that_ignores_the_manual_and_the_charts_imports_no_reader_of_them(target):
     files = list(files_of(target))
