@@ -46,7 +46,10 @@ _PATIENCE_S = 600
 def runner_in(root, *, has_lightning=True):
     with pytest.MonkeyPatch.context() as patch, ExitStack() as stack:
         if has_lightning:
+            offline = os.environ.get("HF_HUB_OFFLINE", "0")
             stack.enter_context(installed(root / "packages", "newest"))
+            # That keeps Transformers offline, but the built-in tasks may still have to download their weights.
+            os.environ["HF_HUB_OFFLINE"] = offline
         patch.setenv("PYTHONPATH", str(Path(__file__).with_name("startup")), prepend=os.pathsep)
         with shared_servers() as share:
             yield Runner(root, share)
