@@ -266,7 +266,9 @@ class Run:
         for score in self._result["scores"]:
             if self._is_overall(score) and score["metric"] == stored:
                 overall.append(f"{score['value']:.3f}")
-        headlines = re.findall(rf"^{self._split} {name} (\d\.\d+)", printed, re.MULTILINE | re.IGNORECASE)
+        # A run that was extended has printed the headline of its earlier model too.
+        latest = printed.rpartition("continuing after round")[2]
+        headlines = re.findall(rf"^{self._split} {name} (\d\.\d+)", latest, re.MULTILINE | re.IGNORECASE)
         if headlines[-1:] != overall:
             yield f"The terminal shows {headlines}, but the result has {overall}."
 
