@@ -36,7 +36,7 @@ def output_of(command, machine):
     return done.stdout
 
 
-@pytest.mark.timeout(1800)
+@pytest.mark.timeout(3600)  # a whole folder of tests, which shares the cores with the other lane of suites
 def test_the_gpu_tests_pass_on_a_card_without_bfloat16(machine_with, tmp_path):
     machine = machine_with(WITHOUT_BFLOAT16, WITH_BFLOAT16) | {"FEDWARD_TEST_GPU": "1"}
     options = ["-q", "-rfEs", "--disable-warnings", "-p", "no:cacheprovider", f"--basetemp={tmp_path}"]
