@@ -214,7 +214,7 @@ def _check(found: Manifest) -> Iterator[ObjectProblem]:
 
 
 def _is_explained_by_sites(condition: ConditionDict, site_reasons: Set[str]) -> bool:
-    """Return whether the warnings about a job's sites say all that this condition says."""
+    """Return whether a job's condition only repeats the warnings about its sites."""
     if condition["type"] == "Degraded":
         return any(site_reasons)
     # A job usually begins by waiting for approvals, and a site that has approved waits for the others.

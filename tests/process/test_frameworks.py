@@ -112,7 +112,9 @@ async def test_a_training_resumes_from_the_checkpoint_of_the_last_release(tmp_pa
     assert site.warnings() == []
 
 
-def log_of_example(tmp_path, example):
+@pytest.mark.extended
+@pytest.mark.parametrize("example", ["with_lightning.py", "with_hugging_face.py"])
+def test_an_example_reports_the_scores_that_its_function_computes(tmp_path, example):
     write_made_up("slices", tmp_path / "north")
     variables = os.environ | {"FEDWARD_DATA": str(tmp_path / "north"), "FEDWARD_ROUNDS": "1"}
     command = [*forkserver.CLIENT, releases.ROOT / "examples/frameworks" / example]
@@ -120,18 +122,7 @@ def log_of_example(tmp_path, example):
     done = subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, text=True, check=False)
 
     assert done.returncode == 0, done.stderr
-    return done.stderr
-
-
-@pytest.mark.extended
-def test_the_lightning_example_reports_the_scores_that_its_function_computes(tmp_path):
-    assert re.search(r"last model: .*\baccuracy [01]", log_of_example(tmp_path, "with_lightning.py"))
-
-
-@pytest.mark.extended
-@pytest.mark.parametrize("versions", ["newest"], indirect=True)  # only those include PEFT, which the example uses
-def test_the_hugging_face_example_reports_the_scores_that_its_function_computes(tmp_path):
-    assert re.search(r"last model: .*\baccuracy [01]", log_of_example(tmp_path, "with_hugging_face.py"))
+    assert re.search(r"last model: .*\baccuracy [01]", done.stderr), done.stderr
 
 
 @thorough

@@ -28,7 +28,7 @@ _COMMON = ("lightning-utilities==0.15.3", "psutil==7.2.2", "regex==2026.12.28", 
 VERSIONS = {
     "newest": ("lightning==2.6.6", "transformers==5.27.1", "accelerate==1.16.0", "tokenizers==0.23.1", "peft==0.22.0"),
     "oldest": (
-        *("lightning==2.4.0", "pytorch-lightning==2.4.0"),
+        *("lightning==2.4.0", "pytorch-lightning==2.4.0", "peft==0.17.1"),
         *("transformers==4.57.6", "accelerate==1.10.1", "tokenizers==0.22.1", "huggingface-hub==0.36.0"),
     ),
 }

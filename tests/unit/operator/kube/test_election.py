@@ -143,7 +143,6 @@ async def test_a_standby_takes_over_within_65_seconds(dies_after, latency):
     assert server.spec["leaseTransitions"] == 1
 
 
-@settings(max_examples=50)
 @given(
     trouble=st.sampled_from(["unavailable", "refuses", "hangs", "loses responses"]),
     starts=st.floats(0, 20),
@@ -170,7 +169,6 @@ async def test_a_leader_that_cannot_renew_stops_before_another_starts(trouble, s
     assert won - began <= 70 + latency
 
 
-@settings(max_examples=50)
 @given(seed=st.integers(0, 10**6), slowest=st.floats(0, 60), outages=st.booleans())
 @simulated_time
 async def test_there_are_never_two_leaders(seed, slowest, outages):
@@ -209,7 +207,6 @@ async def test_there_are_never_two_leaders(seed, slowest, outages):
     event(f"{min(len(terms), 5)} terms or more")
 
 
-@settings(max_examples=50)
 @given(starts=st.floats(0, 10), lasts=st.floats(0, 30), trouble=st.sampled_from(["unavailable", "refuses", "pauses"]))
 @example(starts=1.9, lasts=30, trouble="pauses")
 @simulated_time
