@@ -98,6 +98,9 @@ def inherit(
         inherit_field(draft, "training.amp", None if plan.training.amp else False)
         inherit_field(draft, "training.uprightSlices", plan.training.upright_slices)
         _inherit_checks(draft, earlier)
+    elif task.has_targets and has_same_axes and len(plan.training.patch) == 2:
+        # Left out, the field would be true, and the weights would see some slices rotated.
+        inherit_field(draft, "training.uprightSlices", bool(plan.training.upright_slices))
     inherit_field(draft, "training.fitWindows", plan.training.fit_windows)
     inherit_field(draft, "training.robustScaling", plan.training.robust_scaling)
     if has_same_axes:
@@ -177,9 +180,10 @@ def contradictions(plan: Plan, earlier: EarlierModel) -> list[Finding]:
     if not only_evaluates:  # the weights are the same without these
         del own["training.fitWindows"], own["training.robustScaling"], own["training.mirrorPrediction"]
         del own["data.decisionWeights"], own["data.classLevel"]
-        del own["training.uprightSlices"]  # it changes few datasets, and the earlier rule is wrong for those
         own.pop("training.mirror", None)
         own.pop("model.network.args.mirror_axis", None)
+    if len(plan.training.patch) != len(earlier.plan.training.patch):  # one of the two has no single slices
+        del own["training.uprightSlices"]
     if plan.training.initial_outputs:  # the task has its own words for a change of regions
         own.pop("data.regions", None)
     if keeps_all_channels(plan):
