@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 import textwrap
-from collections.abc import Collection, Iterator, Sequence, Set
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from enum import StrEnum
@@ -17,9 +17,9 @@ from pydantic import ValidationError
 
 from fedward_operator import reasons
 from fedward_operator.api.policy import SitePolicySpec
-from fedward_operator.api.statuses import conditions_of, status_of_job, status_of_site_job
+from fedward_operator.api.statuses import conditions_of, describe_site, status_of_job, status_of_site_job
 from fedward_operator.api.turn import read_turn
-from fedward_operator.api.typed_dicts import ConditionDict
+from fedward_operator.api.typed_dicts import ConditionDict, SiteInJobDict
 from fedward_operator.conditions import find, holds, read_time
 from fedward_operator.kube import kinds
 from fedward_operator.kube.kinds import Kind
@@ -198,7 +198,7 @@ def _check(found: Manifest) -> Iterator[ObjectProblem]:
     yield from _disk_shortage(found, subject, command)
     sites = status_of_job(found).get("sites") or ()
     for each in _bad(conditions):
-        if _is_explained_by_sites(each, {site.get("reason", "") for site in sites}):
+        if _is_explained_by_sites(each, sites):
             continue
         if each["type"] == isolation.CONDITION:
             yield isolation_problem(found, each["reason"], each["message"])
@@ -213,12 +213,18 @@ def _check(found: Manifest) -> Iterator[ObjectProblem]:
         yield ObjectProblem(Level.WARNING, f"{subject}, site {site['name']}", site["reason"], message, command)
 
 
-def _is_explained_by_sites(condition: ConditionDict, site_reasons: Set[str]) -> bool:
+def _is_explained_by_sites(condition: ConditionDict, sites: Sequence[SiteInJobDict]) -> bool:
     """Return whether a job's condition only repeats the warnings about its sites."""
     if condition["type"] == "Degraded":
-        return any(site_reasons)
-    # A job usually begins by waiting for approvals, and a site that has approved waits for the others.
-    only_awaits_approval = site_reasons - {reasons.WAITING_FOR_RELEASE} == {reasons.APPROVAL_PENDING}
+        # A site without a reason, such as a lost one, has no warning of its own.
+        message = rest = condition.get("message", "")
+        for site in sites:
+            if site.get("reason"):
+                rest = rest.replace(describe_site(site), "", 1)
+        return bool(message) and not rest.strip("; ")
+    # A job usually begins by waiting for approvals. A site that has approved waits for the others, or for its hours.
+    has_approved = {reasons.WAITING_FOR_RELEASE, reasons.OUTSIDE_WINDOW}
+    only_awaits_approval = {site.get("reason") for site in sites} - has_approved == {reasons.APPROVAL_PENDING}
     return condition.get("reason") == reasons.TOO_FEW_SITES and only_awaits_approval
 
 

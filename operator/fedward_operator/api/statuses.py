@@ -13,6 +13,7 @@ from fedward_operator.api.typed_dicts import (
     ConditionDict,
     DataWarningInStatusDict,
     FederatedJobStatusDict,
+    SiteInJobDict,
     SiteJobStatusDict,
     SitePolicyStatusDict,
 )
@@ -63,3 +64,9 @@ def status_of_policy(policy: Manifest) -> SitePolicyStatusDict:
 def conditions_of(found: Manifest) -> Sequence[ConditionDict]:
     """Return the conditions of an object of any kind."""
     return (found.get("status") or {}).get("conditions") or ()
+
+
+def describe_site(site: SiteInJobDict) -> str:
+    """Return a site's part of the message of a job's condition Degraded."""
+    details = f" ({site['message']})" if site.get("message") else ""
+    return f"{site['name']}: {site.get('reason') or site['state']}{details}"

@@ -19,6 +19,7 @@ from fedward_operator.api.job import (
     FederatedJobStatus,
     quorum_of,
 )
+from fedward_operator.api.statuses import describe_site
 from fedward_operator.api.typed_dicts import (
     ChoiceInStatusDict,
     FederatedJobDict,
@@ -447,18 +448,13 @@ def _degraded(
         return ConditionState("Degraded", False, reasons.NOT_RUNNING)
     if why is not None:
         return ConditionState("Degraded", True, why.reason, why.message)
-    problems = [Problem(reason, _describe_site(site)) for site in sites if (reason := _site_problem(site))]
+    problems = [Problem(reason, describe_site(site)) for site in sites if (reason := _site_problem(site))]
     if slowness:
         problems.append(slowness)
     if not problems:
         return ConditionState("Degraded", False, reasons.AS_EXPECTED)
     texts = (each.message for each in problems)
     return ConditionState("Degraded", True, problems[0].reason, "; ".join(texts)[:4096])
-
-
-def _describe_site(site: SiteInJobDict) -> str:
-    details = f" ({site['message']})" if site["message"] else ""
-    return f"{site['name']}: {site.get('reason') or site['state']}{details}"
 
 
 def _site_problem(site: SiteInJobDict) -> str | None:

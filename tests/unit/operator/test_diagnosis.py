@@ -25,6 +25,7 @@ def deployment(name, *conditions):
 RUNS = [condition("Admitted"), condition("Running"), condition("Degraded", False), condition("Failed", False)]
 WEST = {"name": "west", "state": "Refused", "reason": "ImageNotAllowed", "message": "not this image"}
 SOUTH = {"name": "south", "state": "Training"}
+WITHOUT_WEST = condition("Degraded", reason="ImageNotAllowed", message="west: ImageNotAllowed (not this image)")
 
 
 NOT_RUNNING, UNREADY = (
@@ -42,7 +43,7 @@ NOT_RUNNING, UNREADY = (
         (resource("FederatedJob", condition("Suspended"), NOT_RUNNING), []),
         (resource("FederatedJob", NOT_RUNNING, condition("Failed", True, "QuorumLost")), ["QuorumLost"]),
         (resource("FederatedJob", condition("Admitted", False, "SpecInvalid"), NOT_RUNNING), ["SpecInvalid"]),
-        (resource("FederatedJob", condition("Degraded"), sites=[WEST, SOUTH]), ["ImageNotAllowed"]),
+        (resource("FederatedJob", WITHOUT_WEST, sites=[WEST, SOUTH]), ["ImageNotAllowed"]),
         (resource("SiteJob", condition("Admitted", "Unknown", "ApprovalPending")), ["ApprovalPending"]),
         (resource("SiteJob", labels={"fedward.io/side": "hub"}), []),
         (resource("SitePolicy", condition("Ready", False, "SpecInvalid")), ["SpecInvalid"]),

@@ -55,6 +55,7 @@ def test_the_first_message_names_every_awaited_hospital():
     [
         ("Waiting", "ApprovalPending", {"warning"}),
         ("Waiting", "WaitingForRelease", {"warning"}),
+        ("Waiting", "OutsideWindow", {"warning"}),
         ("Refused", "Declined", {"warning", "error"}),
         ("Pending", "", {"warning", "error"}),
     ],
@@ -65,6 +66,17 @@ def test_doctor_finds_no_error_in_a_job_that_only_waits_for_approvals(state, rea
     found = diagnose([{"kind": "FederatedJob", "metadata": {"name": "brain"}, "status": job.status}])
     assert {each.level for each in found} == levels
     assert "ApprovalPending" in [each.reason for each in found]
+
+
+@pytest.mark.parametrize(("east", "expected"), [("Training", ["Declined"]), ("Lost", ["SiteLost", "Declined"])])
+def test_doctor_names_a_lost_site_beside_one_that_has_its_own_warning(east, expected):
+    parts = site_jobs(site_job("south", state="Refused", reason="Declined", message="see the site"))
+    facts = {"spec": spec(rounds={"count": 5, "quorum": 1}), "site_jobs": parts, **SERVING}
+    job = SimulatedJob().started().after(10, progress=progress(east=east), **facts)
+
+    found = diagnose([{"kind": "FederatedJob", "metadata": {"name": "brain"}, "status": job.status}])
+
+    assert [each.reason for each in found] == expected
 
 
 @pytest.mark.parametrize("event", [("SettingsChecked", "SettingsDoubtful"), ("DatasetsValid", "WarningsFound")])
