@@ -315,8 +315,8 @@ class Training(Frozen):
             bool,
             Field(
                 description="Whether a single CT or MR slice is turned as a viewer shows it, however it is stored; a "
-                "job that trains on 2D images gets this unless its initial model lacks it, and a plan without it takes "
-                "a slice on RAS axes upside down",
+                "job that trains on 2D images gets this unless a site runs 0.13 or the plan of its initial model lacks "
+                "it, and a plan without it takes a slice on RAS axes upside down",
             ),
             AppliesTo(CLASSIFICATION),
         ]

@@ -783,8 +783,8 @@ spec:
                   uprightSlices:
                     type: boolean
                     description: 'Whether a single CT or MR slice is turned as a viewer shows it, however it is stored; a
-                      job that trains on 2D images gets this unless its initial model lacks it, and a plan without it takes
-                      a slice on RAS axes upside down. Task: classification'
+                      job that trains on 2D images gets this unless a site runs 0.13 or the plan of its initial model lacks
+                      it, and a plan without it takes a slice on RAS axes upside down. Task: classification'
                   mirror:
                     type: array
                     description: 'Axes along which crops are mirrored at random: 0 left-right, 1 front-back, 2 foot-head;
