@@ -546,13 +546,9 @@ def test_the_manuals_commands_upgrade_the_previous_release_and_keep_its_values(t
     tree = releases.unpacked(RELEASES[-1])
     hub, site, doctor = tutorials.commands("how-to/upgrading.md", "Upgrade the hub and the sites")
     (tmp_path / "charts").symlink_to(ROOT / "charts")
-    data = yaml.safe_load(DATA.read_text())
-    del data["policy"]["privacy"]
-    (tmp_path / "old.yaml").write_text(yaml.safe_dump(data))
     (tmp_path / "data.yaml").symlink_to(DATA)
     (tmp_path / "hub.yaml").symlink_to(VALUES / "hub/defaults.yaml")
-    old_data = ("--values", tmp_path / "old.yaml")
-    own = {"hub": ("fedward",), "site": ("fedward-site", *old_data, "--set", "crds.enabled=false")}
+    own = {"hub": ("fedward",), "site": ("fedward-site", "--values", DATA, "--set", "crds.enabled=false")}
     with control_plane(tmp_path / "plane", "previous") as plane:
         cluster, access = Cluster("hub", plane), ("--kubeconfig", plane.admin_kubeconfig, "--namespace", NAMESPACE)
         for claim in CLAIMS:
