@@ -154,7 +154,7 @@ def test_a_hub_for_all_namespaces_creates_no_namespace_and_helm_never_deletes_on
 
 @pytest.mark.thorough
 def test_an_upgrade_gives_a_hub_the_limits_that_it_lacked(federation, release):
-    off = "networkPolicy.verify=false,ingressProxy.service.externalTrafficPolicy=Cluster"
+    off = "researchNamespaces={*},networkPolicy.verify=false,ingressProxy.service.externalTrafficPolicy=Cluster"
     release.install("--set", off, chart=releases.unpacked(RELEASES[-1]) / "charts/fedward-hub")
     assert release.missing_limits() == MISSING_LIMITS
 
