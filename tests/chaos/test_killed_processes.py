@@ -88,8 +88,8 @@ def test_secure_aggregation_gives_the_same_model_within_fixed_point_error(undist
 def kill(kind, seed):
     if seed > 0:
         return pytest.param(kind, seed, marks=pytest.mark.extended)
-    # Agent and program do the same with and without secure aggregation, and the next seed turns it on.
-    return pytest.param(kind, seed, marks=pytest.mark.thorough if kind in ("agent", "program") else ())
+    # The next seed turns secure aggregation on, as the default does, and kills each kind again.
+    return pytest.param(kind, seed, marks=() if kind == "aggregator" else pytest.mark.thorough)
 
 
 @pytest.mark.parametrize(("kind", "seed"), [kill(kind, seed) for kind in VICTIMS for seed in range(SEEDS)])

@@ -45,6 +45,7 @@ def test_a_proxys_refusal_is_logged_with_its_status(hospital, proxy, login):
     assert north.trainer.poll() is None, "the trainer retries, because the proxy may be fixed"
 
 
+@pytest.mark.thorough
 def test_a_job_survives_a_restart_of_the_proxy(hospital, proxy):
     north = hospital(rounds=3)
     north.pause.touch()

@@ -243,6 +243,7 @@ def test_wrong_credentials_are_reported_and_right_ones_accepted(
     logged(out, proxy).check(rounds=1)
 
 
+@pytest.mark.thorough
 def test_a_killed_logger_causes_no_gaps_or_duplicates(
     out: Path, proxy: FaultyProxy, tracker_command: list[str]
 ) -> None:

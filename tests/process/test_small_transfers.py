@@ -131,6 +131,7 @@ def test_a_secure_job_in_int8_exchanges_only_its_changed_tensors(tmp_path):
     assert [event.is_compact for event in history if event.kind == "SumBegun"] == [True, True, False]
 
 
+@pytest.mark.thorough
 def test_a_secure_program_may_untie_parameters_after_it_has_connected(tmp_path):
     federate(tmp_path, overrides=(*SETTINGS, "aggregation.secure=true", "model.script.args=[--untie]"), program=PROGRAM)
     model = load_file(tmp_path / "out/model.safetensors")

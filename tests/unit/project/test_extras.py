@@ -155,6 +155,7 @@ def test_an_unsupported_system_gets_one_line(system, words, remedy, tmp_path):
     assert done.returncode == 2
 
 
+@pytest.mark.thorough
 @pytest.mark.torch
 def test_cli_and_node_create_a_model(fedward, tmp_path):
     assert "not checked" not in fedward("cli,node", "plan", write_site(tmp_path / "north")).stderr

@@ -45,6 +45,7 @@ def printed_by(tests, folder, *options, **variables):
     return subprocess.check_output(command, cwd=folder, env=environment, text=True).splitlines()
 
 
+@pytest.mark.thorough
 def test_the_cases_of_a_property_depend_neither_on_ci_nor_on_the_imported_source(tmp_path):
     def cases(source, **variables):
         (tmp_path / "source.py").write_text(source)
@@ -56,6 +57,7 @@ def test_the_cases_of_a_property_depend_neither_on_ci_nor_on_the_imported_source
     assert cases(f"WORDS = {[f'word{number}' for number in range(100)]}") == in_ci
 
 
+@pytest.mark.thorough
 def test_a_brief_run_hides_the_gpu_and_prints_only_progress_and_totals(tmp_path):
     progress, totals = printed_by(MANY, tmp_path, "--brief", CUDA_VISIBLE_DEVICES="0", COLUMNS="80")
 
@@ -63,6 +65,7 @@ def test_a_brief_run_hides_the_gpu_and_prints_only_progress_and_totals(tmp_path)
     assert totals.startswith("200 passed, 200 warnings")
 
 
+@pytest.mark.thorough
 def test_garbage_is_collected_before_the_session_ends_and_a_worker_may_be_interrupted(tmp_path):
     printed = "\n".join(printed_by(GARBAGE, tmp_path, "-s"))
 

@@ -76,7 +76,7 @@ def test_any_data_give_a_network_that_accepts_its_patch(job, effort, memory_gib)
     ("name", "args"),
     [
         ("SegResNet", {}),
-        ("SegResNet", {"blocks_down": [1] * 6, "blocks_up": [1] * 5}),
+        pytest.param("SegResNet", {"blocks_down": [1] * 6, "blocks_up": [1] * 5}, marks=pytest.mark.thorough),
         ("SegResNetDS", {}),
         ("BasicUNet", {}),
         ("UNet", {"channels": [4, 8, 16], "strides": [3, 2]}),

@@ -33,7 +33,9 @@ def test_the_python_api_loads_the_libraries_for_images_only_when_a_call_needs_th
 
 @pytest.mark.torch
 @pytest.mark.process
-@pytest.mark.parametrize("targets", [(), ("data.targets=[{name: diagnosis}]",)])
+@pytest.mark.parametrize(
+    "targets", [pytest.param((), marks=pytest.mark.thorough), ("data.targets=[{name: diagnosis}]",)]
+)
 def test_a_chosen_model_is_described_as_its_program_creates_it(tmp_path, targets):
     if targets:
         published_backbone()

@@ -168,6 +168,7 @@ assert issubclass(monai.engines.SupervisedEvaluator, ignite.engine.Engine)
     subprocess.run([sys.executable, "-c", program, study.run, scan], cwd=tmp_path, check=True)
 
 
+@pytest.mark.thorough
 def test_a_program_predicts_with_its_own_search_path_and_in_its_present_folder(study, tmp_path):
     program = """
 import os, shutil, sys

@@ -70,14 +70,14 @@ def organs(count, shape=(512, 512, 300), spacing=(0.8, 0.8, 1.5), **changes):
 @pytest.mark.parametrize(
     ("data", "network", "memory_gib"),
     [
-        (organs(2), "DynUNet", 8),
-        (organs(35), "DynUNet", 8),
+        pytest.param(organs(2), "DynUNet", 8, marks=pytest.mark.thorough),
+        pytest.param(organs(35), "DynUNet", 8, marks=pytest.mark.thorough),
         (organs(117), "DynUNet", 8),
         (organs(117, overlapping=True), "DynUNet", 16),
-        (organs(3), "SegResNet", 8),
+        pytest.param(organs(3), "SegResNet", 8, marks=pytest.mark.thorough),
         (organs(117), "SegResNet", 8),
         (organs(13), "BasicUNet", 8),
-        (organs(13, (2000, 1500), (1, 1)), "DynUNet", 8),
+        pytest.param(organs(13, (2000, 1500), (1, 1)), "DynUNet", 8, marks=pytest.mark.thorough),
         (organs(13, (2000, 1500), (1, 1)), "ResNetUNet", 2),
         (organs(13, (2000, 1500), (1, 1)), "MobileNetUNet", 2),
     ],
