@@ -188,7 +188,8 @@ def test_a_program_for_several_gpus_runs_at_a_site_with_one(device, tmp_path):
     program = tmp_path / "program/train.py"
     program.parent.mkdir()
     program.write_text(FOR_SEVERAL_GPUS.format(device=device.type))
-    data = models.organ_dataset(tmp_path / "north")
+    data = tmp_path / "north"
+    data.mkdir()  # the program reads no cases, so a declared split would stop it
     options = [f"--site=north={data}", "--rounds=1", "--set=model.script.processes=4", f"--out={tmp_path}/out"]
 
     python("-m", "fedward_cli.main", "run", program, *options, FEDWARD_PROCESSES="1")
