@@ -135,9 +135,21 @@ def fallback_round(plan: Plan) -> int | None:
 
 
 def is_untrained(plan: Plan, model_round: int) -> bool:
-    """Return whether a job's model still has weights that nothing has trained, although a later one will not."""
+    """Return whether a job's model still has weights that nothing has trained, although a later one will not.
+
+    A linear head is cleared in its first round, so its initial model is the only trained one before its first step.
+    """
+    is_given = model_round == 0 and plan.model.initial is not None
     first_trained = FIRST_STEP if has_exact_head(plan) else 1
-    return plan.model.initial is None and model_round < first_trained <= plan.rounds.count
+    return not is_given and model_round < first_trained <= plan.rounds.count
+
+
+def is_catching_up(plan: Plan, best_round: int | None) -> bool:
+    """Return whether a linear head has not yet reached its initial model's score, and so keeps its patience.
+
+    Its fit begins again with the strongest penalty, and the first penalties lose even to a model of far fewer cases.
+    """
+    return has_exact_head(plan) and best_round == 0
 
 
 def has_exact_head(plan: Plan) -> bool:

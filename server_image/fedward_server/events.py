@@ -123,6 +123,8 @@ class SelectionRules(IntEnum):
     """The score of an untrained model does not count."""
     WITHHELD_IS_UNKNOWN = 5
     """A withheld score does not count against a model, and does not cost the thresholds of other scores."""
+    HEAD_BEGINS_ANEW = 6
+    """A continued linear head is untrained before its first step, and keeps its patience until it has caught up."""
 
 
 SELECTION_RULES = max(SelectionRules)

@@ -17,7 +17,7 @@ from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from functools import reduce
 
-from fedward_protocol.classifier import is_untrained
+from fedward_protocol.classifier import is_catching_up, is_untrained
 from fedward_protocol.model_sites import ModelSites
 from fedward_protocol.plan import Plan
 from fedward_protocol.scores.overall import is_gain, is_kept, is_outdated
@@ -397,7 +397,9 @@ class Selection:
         kept = [candidate for candidate in (self.best, self.reserve) if candidate is not None]
         earlier_reports = next((candidate.reports for candidate in kept if candidate.round == validated.round), {})
         new = validated.with_reports({**earlier_reports, **reports}, plan)
-        if self.rules >= events.SelectionRules.TRAINED and is_untrained(plan, new.trained_round):
+        begins_anew = self.rules >= events.SelectionRules.HEAD_BEGINS_ANEW
+        skips_untrained = begins_anew or (self.rules >= events.SelectionRules.TRAINED and plan.model.initial is None)
+        if skips_untrained and is_untrained(plan, new.trained_round):
             return self
         if new.score is None or self.latest is None:
             return self
@@ -424,7 +426,7 @@ class Selection:
             best = replace(best, beaten_round=max(best.beaten_round, new.round))
 
         # Only a comparison on equal terms counts for early stopping.
-        if verdict is Verdict.BETTER:
+        if verdict is Verdict.BETTER or (begins_anew and is_catching_up(plan, best.trained_round)):
             without_gain = 0
         elif verdict in (Verdict.EQUAL, Verdict.WORSE):
             without_gain += 1

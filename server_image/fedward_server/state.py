@@ -204,8 +204,6 @@ class JobState:
     """The best model's score over the sites that scored it; None until a score has selected a model."""
     best_thresholds: Mapping[str, float] = field(default_factory=dict)
     """The threshold of each class of `data.targets`."""
-    evaluations_without_gain: int = 0
-    """The number of consecutive evaluations that did not improve on the best model."""
     last_round: int = 0
     """The plan's last round, or the one after which its patience or the privacy budgets ran out."""
     scores: Mapping[str, float] = field(default_factory=dict)

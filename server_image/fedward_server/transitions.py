@@ -323,7 +323,7 @@ def _score_round(state: JobState, closed: events.RoundClosed) -> JobState:
     reports = {site: state.arrivals[site].report for site in state.plan.sites if site in closed.counted}
     state = _score(state, state.selection.latest, reports)
     patience = state.plan.rounds.patience
-    if patience is not None and state.evaluations_without_gain >= patience:
+    if patience is not None and state.selection.without_gain >= patience:
         return replace(state, last_round=closed.round)
     return state
 
@@ -438,7 +438,6 @@ def _with_selection(state: JobState, selection: Selection) -> JobState:
         best=chosen.model if chosen else None,
         best_score=selection.best.score if selection.best else None,
         best_parts=chosen.last_rounds if chosen else None,
-        evaluations_without_gain=selection.without_gain,
         fallback=selection.fallback.model if selection.fallback else None,
     )
 

@@ -23,10 +23,12 @@ from fedward_imaging.classification.feature_rows import FeatureRows
 from fedward_imaging.classification.logistic import UNKNOWN, Classes, log_losses, residuals
 from fedward_protocol.classifier import SOLVER_CHANGES, SOLVER_MEMORY, SOLVER_STEPS, history_row, rounds_per_penalty
 from fedward_protocol.linear_head import (
+    BIAS,
     GRADIENT,
     MEAN,
     SQUARES,
     UNFAMILIAR_DISTANCE,
+    WEIGHT,
     Tensors,
     coarse_statistics,
     describes_scans,
@@ -131,11 +133,12 @@ class ExactFit:
         tensors[MEAN][...], tensors[SQUARES][...] = coarse_statistics(self._moment(1), self._moment(2))
 
     def _start(self, tensors: Tensors) -> None:
-        """Write the mean and the mean square of the site's features into `tensors`, and clear the L-BFGS history.
+        """Write the mean and the mean square of the site's features into `tensors`, and clear the head and its history.
 
-        A model that starts from `model.initial` may still hold the history of another job.
+        Those of `model.initial` belong to other statistics and another penalty, and the solver's short steps could take
+        several penalties to leave such weights behind.
         """
-        for name in (SOLVER_STEPS, SOLVER_CHANGES):
+        for name in (WEIGHT, BIAS, SOLVER_STEPS, SOLVER_CHANGES):
             tensors[name][...] = 0
         tensors[MEAN][...] = self._moment(1)
         tensors[SQUARES][...] = self._moment(2)

@@ -11,7 +11,7 @@ from pathlib import Path
 from fedward.scores import CaseScores
 from fedward_node.trainer.program import ProgramProcess, Progress, Result, Task
 from fedward_node.trainer.task_runner import TaskRunner
-from fedward_protocol.classifier import fallback_round, is_untrained
+from fedward_protocol.classifier import fallback_round, is_catching_up, is_untrained
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import FedAvgM, Plan
 from fedward_protocol.reasons import Reason, RefusedError
@@ -41,6 +41,8 @@ class _Progress:
         if is_kept(score, self.best_score, "maximize"):
             self.best_round = self.trained
             self.best_score = score
+        if is_catching_up(plan, self.best_round):
+            self.without_gain = 0
         if plan.rounds.patience is not None and self.without_gain >= plan.rounds.patience:
             self.last_round = self.trained + 1
 

@@ -9,7 +9,7 @@ from tests.unit.server.aggregator_bench import Bench, ManualClock, SiteClient, u
 from tests.unit.server.metrics.simulated_job import SimulatedJob
 
 from fedward_protocol.model_sites import ModelSites
-from fedward_protocol.plan import Evaluation, FedAvg, Model, Network, Rounds, Script
+from fedward_protocol.plan import Evaluation, FedAvg, Model, Network, Rounds, Script, Training
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
 from fedward_server.journal import read_events
@@ -200,6 +200,34 @@ def test_without_scores_the_final_model_lacks_the_fewest_sites(away, fallback, f
 )
 def test_patience_counts_only_comparisons_on_equal_terms(away, score, last):
     assert run(away, score, patience=2).state.last_round == last
+
+
+def continued(penalties, as_good_as=7):
+    """Run a job that is best in round 10, and whose initial model is as good as the one of the given round."""
+
+    def score(site, number):
+        return peaking_at(10)(site, number or as_good_as)
+
+    model = Model(task="classification", initial="ab" * 32)
+    return run({}, score, rounds=20, every=2, patience=2, model=model, training=Training(penalties=penalties))
+
+
+@pytest.mark.parametrize(
+    ("penalties", "as_good_as", "best", "last"),
+    [((10, 1, 0.1), 7, 10, 15), ((10, 1, 0.1), 8, 10, 15), (None, 7, 0, 5)],
+    ids=["head", "head with a tie", "network"],
+)
+def test_patience_begins_once_a_linear_head_has_reached_its_initial_model(penalties, as_good_as, best, last):
+    state = continued(penalties, as_good_as).state
+    assert (state.best.round, state.last_round) == (best, last)
+
+
+def test_a_journal_of_earlier_rules_keeps_the_early_end_of_a_continued_head():
+    job = continued((10, 1, 0.1))
+    earlier = {"rules": events.SelectionRules.TRAINED}
+    history = [each.model_copy(update=earlier) if isinstance(each, events.ModelMade) else each for each in job.history]
+    fifth = next(at for at, each in enumerate(history) if isinstance(each, events.ModelMade) and each.model.round == 5)
+    assert replay(job.plan, history[: fifth + 1]).phase is Phase.EVALUATING
 
 
 def test_the_final_model_names_its_sites():

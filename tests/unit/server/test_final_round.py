@@ -57,6 +57,16 @@ def test_a_linear_head_is_untrained_before_its_first_step():
     assert final_round(job, training=Training(penalties=(1,))) == 3
 
 
+def test_a_continued_linear_head_is_untrained_between_its_initial_model_and_its_first_step():
+    job = journal_of([0.4, 0.5, 0.5, 0.45, 0.3])
+    head = {"training": Training(penalties=(1,)), "model": job.plan.model.model_copy(update={"initial": "ab" * 32})}
+    earlier = {"rules": events.SelectionRules.TRAINED}
+    history = [each.model_copy(update=earlier) if isinstance(each, events.ModelMade) else each for each in job.history]
+
+    assert final_round(job, **head) == 3
+    assert final_round(job, history, **head) == 2
+
+
 def test_a_journal_of_earlier_rules_keeps_its_untrained_model():
     job = journal_of([0.9, 0.5, 0.7, 0.6])
     earlier = {"rules": events.SelectionRules.BOUNDED_AGE}

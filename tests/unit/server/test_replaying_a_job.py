@@ -144,7 +144,7 @@ def test_a_round_with_wrong_shares_is_repeated_by_the_next_attempt_and_scored_on
     for name in SITES:
         run.submit(name, dice(0.5))
     run.settle()
-    assert (run.state.round, run.state.evaluations_without_gain) == (2, 0)
+    assert (run.state.round, run.state.selection.without_gain) == (2, 0)
 
 
 def test_a_dismissed_site_is_left_out_of_the_open_round_and_of_later_attempts():

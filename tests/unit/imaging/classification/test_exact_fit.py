@@ -13,7 +13,7 @@ from fedward_imaging.classification.head import logits_of
 from fedward_imaging.classification.head_check import calibrate_head, check_of_head, distances
 from fedward_imaging.classification.logistic import UNKNOWN, log_probabilities
 from fedward_imaging.prediction_checks.limits import first_rows
-from fedward_protocol.linear_head import MEAN, SQUARES, describes_scans, with_rounded_statistics
+from fedward_protocol.linear_head import MEAN, SQUARES, WEIGHT, describes_scans, with_rounded_statistics
 from fedward_protocol.profiles import VALIDATION_PROFILE
 
 FEATURES = 48
@@ -35,10 +35,10 @@ def unlike_sites(classes):
     return sites
 
 
-def federate(sites, counts, absent=()):
+def federate(sites, counts, absent=(), initial=None):
     """Return the model after the last round of each penalty. The first site misses the rounds in `absent`."""
     fits = [ExactFit(features, classes, counts) for features, classes in sites]
-    tensors = first_tensors(FEATURES, sum(counts))
+    tensors = initial or first_tensors(FEATURES, sum(counts))
     models = {}
     for number in range(1, ROUNDS + 1):
         penalty = penalty_in(number, ROUNDS, PENALTIES)
@@ -66,6 +66,17 @@ def test_each_penalty_ends_at_the_pooled_fit_however_the_sites_differ(classes, c
 
     for penalty, model in federate(sites, counts).items():
         (found,) = log_probabilities(logits_of(features, model), counts)
+        assert np.abs(np.exp(found) - pooled_probabilities(features, truth[:, 0], penalty)).max() < 0.01
+
+
+def test_each_penalty_ends_at_the_pooled_fit_whatever_the_initial_model():
+    sites = unlike_sites(2)
+    features, truth = pooled(sites)
+    initial = with_rounded_statistics(federate(sites, [1])[0.03])
+    initial[WEIGHT] *= 20
+
+    for penalty, model in federate(sites, [1], initial=initial).items():
+        (found,) = log_probabilities(logits_of(features, model), [1])
         assert np.abs(np.exp(found) - pooled_probabilities(features, truth[:, 0], penalty)).max() < 0.01
 
 
