@@ -86,10 +86,8 @@ def test_secure_aggregation_gives_the_same_model_within_fixed_point_error(undist
 
 
 def kill(kind, seed):
-    if seed > 0:
-        return pytest.param(kind, seed, marks=pytest.mark.extended)
-    # The next seed turns secure aggregation on, as the default does, and kills each kind again.
-    return pytest.param(kind, seed, marks=() if kind == "aggregator" else pytest.mark.thorough)
+    # The second seed turns secure aggregation on, as the default does, and kills each kind again.
+    return pytest.param(kind, seed, marks=pytest.mark.extended if seed > 0 else pytest.mark.thorough)
 
 
 @pytest.mark.parametrize(("kind", "seed"), [kill(kind, seed) for kind in VICTIMS for seed in range(SEEDS)])

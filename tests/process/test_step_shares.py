@@ -37,6 +37,7 @@ def test_a_segmentation_takes_its_share_of_the_steps(tmp_path):
     check_quarter_of_the_steps(tmp_path, (network, "training.patch=[32, 32, 1]"))
 
 
+@pytest.mark.thorough
 @pytest.mark.usefixtures("classification_server")
 def test_a_fine_tuned_classifier_takes_its_share_of_the_steps(tmp_path):
     published_backbone()

@@ -63,6 +63,7 @@ def jobs(draw):
     return draw(st.lists(sites, min_size=1, max_size=3)), draw(st.fixed_dictionaries({}, optional=training))
 
 
+@pytest.mark.thorough
 @settings(max_examples=20)
 @given(jobs(), st.sampled_from(["quick", "full"]), st.floats(1, 200))
 def test_any_data_give_a_network_that_accepts_its_patch(job, effort, memory_gib):

@@ -122,7 +122,7 @@ def test_a_picture_in_any_mode(channels, tmp_path):
 
 
 @pytest.mark.parametrize("grid", [{"spacing": [1.8, 1.3]}, {"resize": True}], ids=["spacing", "resize"])
-@pytest.mark.parametrize("shape", [(20, 26), (20, 26, 1), (20, 1, 26)])
+@pytest.mark.parametrize("shape", [(20, 26), pytest.param((20, 26, 1), marks=pytest.mark.thorough), (20, 1, 26)])
 def test_single_slices_in_any_plane(shape, grid, tmp_path):
     plan = models.organ_plan(values=models.VALUES, activation="softmax", patch=[16, 16], **grid)
     run = models.deliver(tmp_path / "run", plan, agent.create_model(plan, tmp_path))

@@ -72,7 +72,7 @@ def organs(count, shape=(512, 512, 300), spacing=(0.8, 0.8, 1.5), **changes):
     [
         pytest.param(organs(2), "DynUNet", 8, marks=pytest.mark.thorough),
         pytest.param(organs(35), "DynUNet", 8, marks=pytest.mark.thorough),
-        (organs(117), "DynUNet", 8),
+        pytest.param(organs(117), "DynUNet", 8, marks=pytest.mark.thorough),
         (organs(117, overlapping=True), "DynUNet", 16),
         pytest.param(organs(3), "SegResNet", 8, marks=pytest.mark.thorough),
         (organs(117), "SegResNet", 8),

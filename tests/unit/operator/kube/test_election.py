@@ -169,6 +169,7 @@ async def test_a_leader_that_cannot_renew_stops_before_another_starts(trouble, s
     assert won - began <= 70 + latency
 
 
+@pytest.mark.thorough
 @given(seed=st.integers(0, 10**6), slowest=st.floats(0, 60), outages=st.booleans())
 @simulated_time
 async def test_there_are_never_two_leaders(seed, slowest, outages):

@@ -28,6 +28,11 @@ from fedward_server import events
 
 OTHERS = SITES[1:]
 """All hospitals but east, to which the mishaps happen."""
+RESTARTS = [
+    pytest.param(step, marks=() if step >= Step.MASK else pytest.mark.thorough, id=Step.Step.Name(step))
+    for step in STEPS
+]
+"""CI restarts at the steps at which something of a test leaves."""
 
 
 @pytest.fixture
@@ -150,7 +155,7 @@ async def test_the_gains_over_training_alone_are_added_by_all_members_or_by_none
         assert as_sums(gains["dice"]) == sums_of(np.concatenate([np.subtract(*pair) for pair in pairs]))
 
 
-@pytest.mark.parametrize("step", STEPS, ids=Step.Step.Name)
+@pytest.mark.parametrize("step", RESTARTS)
 async def test_a_gateway_can_restart_at_each_step_after_or_before_its_answer(federation, step):
     await federation.run_until(step, waiting_for="east")
     for restarted in ("north", "east"):
@@ -161,7 +166,7 @@ async def test_a_gateway_can_restart_at_each_step_after_or_before_its_answer(fed
     assert_summed(federation, await federation.result())
 
 
-@pytest.mark.parametrize("step", STEPS, ids=Step.Step.Name)
+@pytest.mark.parametrize("step", RESTARTS)
 async def test_the_hub_can_restart_at_each_step(federation, step):
     await federation.run_until(step, waiting_for="east")
     await federation.restart_hub()
