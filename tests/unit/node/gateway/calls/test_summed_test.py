@@ -32,7 +32,7 @@ RESTARTS = [
     pytest.param(step, marks=() if step >= Step.MASK else pytest.mark.thorough, id=Step.Step.Name(step))
     for step in STEPS
 ]
-"""CI restarts at the steps at which something of a test leaves."""
+"""The steps at which a process restarts. Restarts before MASK are thorough tests."""
 
 
 @pytest.fixture
